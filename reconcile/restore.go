@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
@@ -43,6 +42,8 @@ type ResumeInput struct {
 	Host schema.Report
 	// Built holds the installer's builds of control-plane modules that the backup lacked. Backup.Held must list them.
 	Built []schema.Result
+	// Recovers also prepares the recovery of the modules from the backup target.
+	Recovers bool
 }
 
 // Resume puts a restored database into service. It starts a new epoch and updates the control-plane node's
@@ -80,7 +81,7 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	if err := in.selectControlPlaneVersions(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
-	if err := appbackup.PrepareRecovery(ctx, c, tx, in.Backup); err != nil {
+	if err := appbackup.PrepareRecovery(ctx, c, tx, in.Backup, in.Recovers); err != nil {
 		return AdoptOutput{}, err
 	}
 	if err := in.recordRestoreAndRunHooks(ctx, tx); err != nil {
@@ -207,7 +208,7 @@ func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.
 			out.Blocked = append(out.Blocked, b)
 		}
 	}
-	if recovery.IsRequested(ctx) { // a grant could create an empty database, which a replica on a surviving node would serve
+	if in.Recovers { // a grant could create an empty database, which a replica on a surviving node would serve
 		state := splice.State{Declaration: declaration}
 		state, err = state.WithGrants(splice.State{}, state.Grants(func(g schema.GrantID) bool { return !inBackup(g.Consumer) })).Arranged()
 		if err != nil {

@@ -11,17 +11,11 @@ import (
 	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
-
-type promotionKey struct{}
-
-// ForPromotion makes a deploy's build request take the artifacts of an environment. ctx must come from [ForDeploy].
-func ForPromotion(ctx context.Context, promotion api.Promotion) context.Context {
-	return context.WithValue(ctx, promotionKey{}, promotion)
-}
 
 // CheckPromotion returns the reason why a module cannot take the artifacts of an environment's manifest, or nil.
 func (b *Builds) CheckPromotion(ctx context.Context, q extension.Queryer, module string, promotion api.Promotion) error {
@@ -33,13 +27,12 @@ func (b *Builds) CheckPromotion(ctx context.Context, q extension.Queryer, module
 	return err
 }
 
-// plannedJobs returns the jobs for a request, or the one of the promotion in ctx.
-func (b *Builds) plannedJobs(ctx context.Context, q inventory.Queryer, index *moduleIndex, in api.BuildRequestIn) ([]plannedJob, error) {
-	promotion, promotes := ctx.Value(promotionKey{}).(api.Promotion)
-	if !promotes {
+// plannedJobs returns the jobs for a request, or the one of its deploy's promotion. deploy may be nil.
+func (b *Builds) plannedJobs(ctx context.Context, q inventory.Queryer, index *moduleIndex, in api.BuildRequestIn, deploy *parent.Build) ([]plannedJob, error) {
+	if deploy == nil || deploy.Promotion == nil {
 		return b.jobsForBuildRequest(index, in)
 	}
-	job, err := promoter{q, b.config.Secrets, promotion}.planJob(ctx, index.getOrCreate(in.Modules[0]))
+	job, err := promoter{q, b.config.Secrets, *deploy.Promotion}.planJob(ctx, index.getOrCreate(in.Modules[0]))
 	return []plannedJob{job}, err
 }
 

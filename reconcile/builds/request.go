@@ -35,7 +35,8 @@ const (
 // requestBuilds records the requested builds. Their jobs are published after the transaction commits.
 func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, in api.BuildRequestIn) (api.BuildRequestOut, error) {
 	hasSource := in.Repository != "" || in.Path != "" || in.Ref != ""
-	wholeCommit := isForCommit(ctx)
+	deploy := requestingDeploy(ctx, c)
+	wholeCommit := deploy != nil && deploy.WholeCommit
 	switch {
 	case in.Behind && hasSource:
 		return api.BuildRequestOut{}, &api.Error{
@@ -56,15 +57,16 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 	if err := LockRequestsShared(ctx, tx); err != nil {
 		return api.BuildRequestOut{}, err
 	}
-	forDeploy, err := checkDeploy(ctx, tx)
-	if err != nil {
-		return api.BuildRequestOut{}, err
+	if deploy != nil {
+		if err := deploy.Check(tx); err != nil {
+			return api.BuildRequestOut{}, err
+		}
 	}
 	facts, err := b.loadModules(ctx, tx)
 	if err != nil {
 		return api.BuildRequestOut{}, err
 	}
-	jobs, err := b.plannedJobs(ctx, tx, facts, in)
+	jobs, err := b.plannedJobs(ctx, tx, facts, in, deploy)
 	if err != nil {
 		return api.BuildRequestOut{}, err
 	}
@@ -74,7 +76,7 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 		if in.NoCache {
 			job.Current = nil
 		}
-		if forDeploy {
+		if deploy != nil {
 			job.purpose = purposeDeploy
 			err = offerCandidate(ctx, tx, &job)
 		} else {

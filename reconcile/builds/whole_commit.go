@@ -5,23 +5,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/internal/protocol/refread"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
-
-type commitKey struct{}
-
-// ForCommit is like [ForDeploy], for the deploy of a whole commit. A request may then name several modules with the commit, and a
-// base's earlier failure holds back its users, as with --behind.
-func ForCommit(ctx context.Context, check func(pgx.Tx) error) context.Context {
-	return context.WithValue(ForDeploy(ctx, check), commitKey{}, true)
-}
-
-func isForCommit(ctx context.Context) bool { return ctx.Value(commitKey{}) != nil }
 
 // SelectRepository returns the watched spelling of the requested URL. The default is the repository with the watched mesh.json, or else
 // the only one besides snapshots and Mesh's own.

@@ -199,7 +199,7 @@ func (in replicaSpec) forReplica(r *reservation) replicaSpec {
 // the assignments lock.
 func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext, spec replicaSpec) (api.PlaceOut, error) {
 	out := api.PlaceOut{Reservations: []api.Reservation{}}
-	if err := moduledata.CheckNotHeld(ctx, m.Tx, spec.Module); err != nil {
+	if err := moduledata.CheckNotHeldByOthers(ctx, m.Tx, m.Parent.Holder, spec.Module); err != nil {
 		return out, err
 	}
 	if spec.At != "" {

@@ -23,7 +23,7 @@ func addPendingChanges(ctx context.Context, q inventory.Queryer, all []nodeStatu
 	if !slices.ContainsFunc(all, nodeStatus.hasUnpushedChanges) {
 		return nil
 	}
-	scope, err := readPushScope(ctx, q, Unfinished{}, nil, false)
+	scope, err := readPushScope(ctx, q, Unfinished{}, nil, nil, false)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -55,22 +54,27 @@ func (d *Delivery) composeNode(ctx context.Context, run *extension.Run, node str
 // Compose is meant for the installer, which runs no extensions. It therefore skips allocating devices such as
 // GPUs, which is an extension's job.
 func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, sections extension.Section, node string) ([]string, error) {
-	return composeAndStoreDeclaration(ctx, tx, secretStore, nil, sections, node)
+	inputs, err := readComposeInputs(ctx, tx, []string{node})
+	if err != nil {
+		return nil, err
+	}
+	return composeFromInputs(ctx, tx, secretStore, nil, sections, inputs, node)
 }
 
-// composeAndStoreDeclaration computes and stores a node's declaration, like [Compose]. If devices is not nil,
-// it also allocates the devices that the node's modules claim.
-func composeAndStoreDeclaration(
+// composeKeepingProtection is like [Compose], but the node's routes keep their deployed passwords and conditions.
+func composeKeepingProtection(
 	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices, sections extension.Section, node string,
 ) ([]string, error) {
 	inputs, err := readComposeInputs(ctx, tx, []string{node})
 	if err != nil {
 		return nil, err
 	}
+	inputs.keepsProtection = true
 	return composeFromInputs(ctx, tx, secretStore, devices, sections, inputs, node)
 }
 
-// composeFromInputs is composeAndStoreDeclaration for a caller that has already read the mesh.
+// composeFromInputs is [Compose] for a caller that has already read the mesh. If devices is not nil, it also allocates the devices
+// that the node's modules claim.
 func composeFromInputs(
 	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices,
 	sections extension.Section, inputs composeInputs, node string,
@@ -84,6 +88,7 @@ func composeFromInputs(
 			return nil, err
 		}
 	}
+	mesh.Protections.KeepsDeployed = inputs.keepsProtection
 	out, outdated, err := composeDeclaration(ctx, tx, secretStore, devices, sections, mesh, inputs.foundations[node], node)
 	if err == nil {
 		err = declareGenerations(ctx, tx, &out, mesh, inputs.generations)
@@ -120,7 +125,7 @@ func composeDeclaration(
 	if err != nil {
 		return out, nil, err
 	}
-	mesh.Protections.KeepsDeployed = len(asPushed) > 0 || protection.MustKeepDeployed(ctx)
+	mesh.Protections.KeepsDeployed = mesh.Protections.KeepsDeployed || len(asPushed) > 0
 	out, err = composeWithDevices(ctx, tx, devices, compose.Input{
 		Mesh: mesh, Node: node, Secrets: ensured.Secrets, Credentials: ensured.Credentials, Grants: ensured.Grants, PublicKeys: ensured.PublicKeys,
 		Foundation: foundation, ArtifactStore: ensured.ArtifactStore, DatabaseCA: ensured.DatabaseCA, Config: ensured.Config,

@@ -15,9 +15,10 @@ import (
 // composeInputs is what the composition of several nodes reads without locks.
 type composeInputs struct {
 	inventory.Snapshot
-	labels      map[string]map[string]string // has an entry for each of the nodes that exists
-	foundations map[string][]schema.Resource
-	generations map[string]datageneration.Record
+	labels          map[string]map[string]string // has an entry for each of the nodes that exists
+	foundations     map[string][]schema.Resource
+	generations     map[string]datageneration.Record
+	keepsProtection bool // routes keep their deployed passwords and conditions
 }
 
 func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string) (in composeInputs, err error) {

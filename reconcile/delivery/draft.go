@@ -90,6 +90,7 @@ func (d *Delivery) ComposeDraft(
 		return draft, err
 	}
 	pinned := slices.Collect(maps.Keys(versions))
+	mesh.Protections.KeepsDeployed = c.Parent.Release.KeepsProtection
 	out, stale, err := composeDeclaration(ctx, tx, d.config.Secrets, c.Devices, sections, mesh.WithAssignments(assignments), foundation, node, pinned...)
 	if err == nil {
 		err = declareGenerations(ctx, tx, &out, mesh, generations)

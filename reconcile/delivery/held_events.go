@@ -23,7 +23,7 @@ func publishHeldBack(ctx context.Context, c *extension.MethodContext, results []
 	silent := []string{RolledBack, beingScaled, dataBusy, awaitsProvider, awaitsConsumer, awaitsSuccessor}
 	var events []extension.Event
 	published := map[string]bool{}
-	for _, b := range selectionOf(ctx).keepSelected(all) {
+	for _, b := range selectionOf(c).keepSelected(all) {
 		if published[b.Module] || slices.Contains(silent, b.Reason) {
 			continue
 		}

@@ -25,13 +25,12 @@ const (
 type pushScope struct {
 	unfinished Unfinished
 	linked     map[string]api.Blocked // by module; see [readPushScope]
-	selection  *Selection             // nil for a push of every module
+	selection  *selection             // nil for a push of every module
 }
 
 // readPushScope finds the modules that must stay as they are because a push leaves out another. nodes is nil for a push to all.
-func readPushScope(ctx context.Context, q inventory.Queryer, unfinished Unfinished, nodes []string, retry bool) (pushScope, error) {
-	selection := selectionOf(ctx)
-	scope := pushScope{unfinished: selection.limitUnfinished(unfinished), linked: map[string]api.Blocked{}, selection: selection}
+func readPushScope(ctx context.Context, q inventory.Queryer, unfinished Unfinished, selected *selection, nodes []string, retry bool) (pushScope, error) {
+	scope := pushScope{unfinished: selected.limitUnfinished(unfinished), linked: map[string]api.Blocked{}, selection: selected}
 	if err := scope.holdReplacedModules(ctx, q, retry); err != nil {
 		return scope, err
 	}

@@ -7,9 +7,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
 // hashPlan returns [api.PlanOut.Hash]. It leaves out messages, which can quote times.
@@ -28,13 +27,13 @@ func hashPlan(nodes []api.NodePlan) string {
 }
 
 // requireExactPlans locks the nodes' declarations, and returns an error unless each node can be sent its plan.
-func (d *Delivery) requireExactPlans(ctx context.Context, tx pgx.Tx, push api.PushIn) error {
-	scope, err := d.readScope(ctx, tx, slices.Collect(maps.Keys(push.Plans)), push.Retry)
+func (d *Delivery) requireExactPlans(ctx context.Context, c *extension.MethodContext, push api.PushIn) error {
+	scope, err := d.readScope(ctx, c.Tx, selectionOf(c), slices.Collect(maps.Keys(push.Plans)), push.Retry)
 	if err != nil {
 		return err
 	}
 	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(push.Plans)), batchSize) {
-		in, err := readPushInputs(ctx, tx, nodes, scope, true)
+		in, err := readPushInputs(ctx, c.Tx, nodes, scope, true)
 		if err != nil {
 			return err
 		}

@@ -50,7 +50,7 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 	names = slices.DeleteFunc(names, func(name string) bool {
 		return slices.ContainsFunc(out.Uncomposed, func(n api.UncomposedNode) bool { return n.Node == name })
 	})
-	scope, err := d.readScope(ctx, c.Store, names, in.Retry)
+	scope, err := d.readScope(ctx, c.Store, selectionOf(c), names, in.Retry)
 	if err != nil {
 		return out, err
 	}
@@ -103,7 +103,7 @@ func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in
 		return out, err
 	}
 	if in.Exact {
-		if err := d.requireExactPlans(ctx, c.Tx, in); err != nil {
+		if err := d.requireExactPlans(ctx, c, in); err != nil {
 			return out, err
 		}
 	}
@@ -116,8 +116,8 @@ func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in
 	if err != nil {
 		return out, err
 	}
-	if selection := selectionOf(ctx); selection != nil {
-		if err := selection.OnPush(c.Tx, out.Nodes); err != nil {
+	if selected := c.Parent.Selection; selected != nil {
+		if err := selected.OnPush(c.Tx, out.Nodes); err != nil {
 			return out, err
 		}
 	}
@@ -126,7 +126,7 @@ func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in
 
 // PushAtOnce locks the nodes in name order, and sends each its whole reviewed declaration, without releases.
 func (d *Delivery) PushAtOnce(ctx context.Context, c *extension.MethodContext, plans map[string]string, retry bool) ([]api.NodePush, error) {
-	scope, err := d.readScope(ctx, c.Tx, slices.Collect(maps.Keys(plans)), retry)
+	scope, err := d.readScope(ctx, c.Tx, selectionOf(c), slices.Collect(maps.Keys(plans)), retry)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func (d *Delivery) Rehearse(ctx context.Context, c *extension.Context, tx pgx.Tx
 		}
 	}
 	// Releases in progress will have ended by the time of the push, so they hold nothing back.
-	scope, err := readPushScope(ctx, tx, Unfinished{}, nil, false)
+	scope, err := readPushScope(ctx, tx, Unfinished{}, nil, nil, false)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -41,12 +42,12 @@ func (d *Delivery) readUnfinished(ctx context.Context, q inventory.Queryer) (Unf
 }
 
 // readScope is [readPushScope] with the unfinished releases.
-func (d *Delivery) readScope(ctx context.Context, q inventory.Queryer, nodes []string, retry bool) (pushScope, error) {
+func (d *Delivery) readScope(ctx context.Context, q inventory.Queryer, selected *selection, nodes []string, retry bool) (pushScope, error) {
 	unfinished, err := d.readUnfinished(ctx, q)
 	if err != nil {
 		return pushScope{}, err
 	}
-	return readPushScope(ctx, q, unfinished, nodes, retry)
+	return readPushScope(ctx, q, unfinished, selected, nodes, retry)
 }
 
 // unwanted returns the modules that are as desired in a node's last push, but to which a release is about to send another version.
@@ -73,7 +74,12 @@ type Reviewed struct {
 
 // ReadReviewed checks that the nodes' composed declarations still have the hashes in plans. The result is sorted by node.
 func (d *Delivery) ReadReviewed(ctx context.Context, q inventory.Queryer, plans map[string]string, retry bool) ([]Reviewed, error) {
-	scope, err := d.readScope(ctx, q, slices.Collect(maps.Keys(plans)), retry)
+	return d.ReadSelected(ctx, q, nil, plans, retry)
+}
+
+// ReadSelected is like [Delivery.ReadReviewed], for a push that is limited to a selection, unless that is nil.
+func (d *Delivery) ReadSelected(ctx context.Context, q inventory.Queryer, selected *parent.Selection, plans map[string]string, retry bool) ([]Reviewed, error) {
+	scope, err := d.readScope(ctx, q, (*selection)(selected), slices.Collect(maps.Keys(plans)), retry)
 	if err != nil {
 		return nil, err
 	}

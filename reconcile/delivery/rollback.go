@@ -12,7 +12,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -142,7 +141,7 @@ func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodCon
 	if err := inventory.Restore(ctx, c, in.Node, state.assignments, state.modules); err != nil {
 		return state, err
 	}
-	stale, err := composeAndStoreDeclaration(protection.KeepDeployed(ctx), c.Tx, d.config.Secrets, c.Devices, sections, in.Node)
+	stale, err := composeKeepingProtection(ctx, c.Tx, d.config.Secrets, c.Devices, sections, in.Node)
 	if err == nil {
 		err = c.Work.EnqueueMany(ctx, c.Tx, extension.ComposeKind, append(stale, in.Node)) // so that a kept protection shows as pending again
 	}

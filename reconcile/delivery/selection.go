@@ -1,43 +1,23 @@
 package delivery
 
 import (
-	"context"
 	"maps"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// Selection limits a plan or a push to some modules. The others keep their pushed versions, and do not affect the hashes.
-type Selection struct {
-	Modules map[string]bool
-	// Providers are sent only to the nodes on which they are a new dependency.
-	Providers map[string]bool
-	// Sections also sends what belongs to no module.
-	Sections bool
-	// OnPush runs in the transaction of a push, with the assignments locked. Its error refuses the push.
-	OnPush func(pgx.Tx, []api.NodePush) error
-}
+// selection applies a [parent.Selection]. It is nil for a push of every module, and its methods then change nothing.
+type selection parent.Selection
 
-type selectionKey struct{}
-
-// Select returns a context for calls of delivery/plan and delivery/push within the controller. The push must have one wave.
-func Select(ctx context.Context, s *Selection) context.Context {
-	return context.WithValue(ctx, selectionKey{}, s)
-}
-
-// selectionOf returns nil for a push of every module. The methods of [Selection] then change nothing.
-func selectionOf(ctx context.Context) *Selection {
-	s, _ := ctx.Value(selectionKey{}).(*Selection)
-	return s
-}
+func selectionOf(c *extension.MethodContext) *selection { return (*selection)(c.Parent.Selection) }
 
 // holdOthers adds the changed modules that are not selected to held. They are held without a reason, because no result shows them.
-func (s *Selection) holdOthers(held map[string]api.Blocked, last, next splice.State) {
+func (s *selection) holdOthers(held map[string]api.Blocked, last, next splice.State) {
 	if s == nil {
 		return
 	}
@@ -51,7 +31,7 @@ func (s *Selection) holdOthers(held map[string]api.Blocked, last, next splice.St
 }
 
 // narrow completes a choice from which the other modules have been taken.
-func (s *Selection) narrow(c choice, last Pushed, retry bool) (choice, error) {
+func (s *selection) narrow(c choice, last Pushed, retry bool) (choice, error) {
 	if s == nil {
 		return c, nil
 	}
@@ -75,7 +55,7 @@ func (s *Selection) narrow(c choice, last Pushed, retry bool) (choice, error) {
 	return c, nil
 }
 
-func (s *Selection) keepSelected(blocked []api.Blocked) []api.Blocked {
+func (s *selection) keepSelected(blocked []api.Blocked) []api.Blocked {
 	if s == nil {
 		return blocked
 	}
@@ -83,7 +63,7 @@ func (s *Selection) keepSelected(blocked []api.Blocked) []api.Blocked {
 }
 
 // limitUnfinished keeps the push from changing back what the releases of other modules are about to send.
-func (s *Selection) limitUnfinished(u Unfinished) Unfinished {
+func (s *selection) limitUnfinished(u Unfinished) Unfinished {
 	if s == nil {
 		return u
 	}

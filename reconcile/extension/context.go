@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/work"
 )
 
@@ -62,6 +63,7 @@ type inProcessCaller struct {
 	open      *atomic.Int32 // number of transactions the caller has open; nil if not tracked
 	as        *Caller       // replaces the extension's identity; may be nil
 	key       string        // idempotency key; may be empty
+	parent    parent.Operation
 }
 
 // For returns a copy of c whose calls are audited as made on behalf of operator.
@@ -73,6 +75,12 @@ func (c inProcessCaller) For(operator string) api.Caller {
 // As returns a copy of c that has only the permissions of caller, for the steps of a stored operation.
 func (c inProcessCaller) As(caller Caller, idempotencyKey string) api.Caller {
 	c.as, c.key = &caller, idempotencyKey
+	return c
+}
+
+// WithParent implements [parent.Carrier].
+func (c inProcessCaller) WithParent(operation parent.Operation) api.Caller {
+	c.parent = operation
 	return c
 }
 
@@ -88,7 +96,7 @@ func (c inProcessCaller) Post(ctx context.Context, path string, body []byte) ([]
 	if c.as != nil {
 		caller = *c.as
 	}
-	out, err := c.host.InvokeOnce(ctx, caller, strings.TrimPrefix(path, DefaultBasePath+"/"), c.key, body)
+	out, err := c.host.invoke(ctx, caller, c.parent, strings.TrimPrefix(path, DefaultBasePath+"/"), c.key, body)
 	if err != nil {
 		return nil, err
 	}

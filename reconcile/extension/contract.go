@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -215,6 +216,8 @@ type Context struct {
 	Registry Registry
 	Clock    Clock
 	Log      *slog.Logger
+	// Parent is set if one of Mesh's own operations, such as a deploy, makes the call. Plugins must not use it.
+	Parent parent.Operation
 	// TypePrefix is reserved for extensions that delegate authorisation to an external system. They can
 	// prepend it to resource types, turning "node" into "mesh-node". Mesh itself does not use it.
 	TypePrefix string

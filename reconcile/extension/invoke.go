@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/work"
 )
 
@@ -33,6 +34,10 @@ func (h *Host) Invoke(ctx context.Context, caller Caller, path string, body []by
 // InvokeOnce is like [Host.Invoke] with an idempotency key. For one day, repeating the call with the same key
 // returns the stored response without running the handler.
 func (h *Host) InvokeOnce(ctx context.Context, caller Caller, path, key string, body []byte) (any, error) {
+	return h.invoke(ctx, caller, parent.Operation{}, path, key, body)
+}
+
+func (h *Host) invoke(ctx context.Context, caller Caller, within parent.Operation, path, key string, body []byte) (any, error) {
 	m, ok := h.methods[path]
 	if !ok {
 		return nil, &api.Error{ // older CLIs match this message
@@ -43,7 +48,7 @@ func (h *Host) InvokeOnce(ctx context.Context, caller Caller, path, key string, 
 		return nil, errNotReady
 	}
 	started := time.Now()
-	out, err := h.executeAPICall(ctx, &apiCall{host: h, method: m, caller: caller, key: key, body: body})
+	out, err := h.executeAPICall(ctx, &apiCall{host: h, method: m, caller: caller, parent: within, key: key, body: body})
 	code := "OK"
 	if err != nil {
 		apiErr := h.toAPIError(m, caller, err)
@@ -72,6 +77,7 @@ type apiCall struct {
 	host      *Host
 	method    *route
 	caller    Caller
+	parent    parent.Operation
 	key       string // idempotency key; may be empty
 	body      []byte
 	in        any
@@ -91,6 +97,7 @@ func (h *Host) executeAPICall(ctx context.Context, c *apiCall) (out any, err err
 		return nil, err
 	}
 	callContext := *h.contexts[c.method.owner]
+	callContext.Parent = c.parent
 	m := &MethodContext{Context: &callContext, Caller: c.caller, Scope: c.scope}
 	if c.method.Options.LongPoll {
 		if c.needsAudit() { // audit first, so that no change goes unrecorded

@@ -87,7 +87,7 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 		return out, err
 	}
 	if origin != OriginPlacer { // the scheduler's requests have been checked, and its repairs cannot be refused
-		if err := moduledata.CheckNotHeld(ctx, tx, in.Module); err != nil {
+		if err := moduledata.CheckNotHeldByOthers(ctx, tx, c.Parent.Holder, in.Module); err != nil {
 			return out, err
 		}
 	}
@@ -342,7 +342,7 @@ func validateProviderBinding(mesh compose.Mesh, consumer schema.Manifest, provis
 // unassignModule removes a module from a node at an operator's request. It fails if the scheduler placed the
 // module, because the scheduler would assign it again.
 func unassignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.UnassignIn) (api.UnassignOut, error) {
-	if err := lockModules(ctx, tx, in.Module); err != nil {
+	if err := lockModules(ctx, c, tx, in.Module); err != nil {
 		return api.UnassignOut{}, err
 	}
 	if err := refusePoolAssignment(ctx, tx, in); err != nil {

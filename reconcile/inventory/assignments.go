@@ -129,16 +129,16 @@ func LockAssignments(ctx context.Context, tx pgx.Tx) error {
 }
 
 // lockModules locks the assignments for a change to some modules, and refuses if one is being restored or moved.
-func lockModules(ctx context.Context, tx pgx.Tx, modules ...string) error {
+func lockModules(ctx context.Context, c *extension.Context, tx pgx.Tx, modules ...string) error {
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	return moduledata.CheckNotHeld(ctx, tx, modules...)
+	return moduledata.CheckNotHeldByOthers(ctx, tx, c.Parent.Holder, modules...)
 }
 
 // checkNoneHeld refuses a change to all of a node's assignments, and to the added ones, while one of their modules is being
 // restored or moved.
-func checkNoneHeld(ctx context.Context, tx pgx.Tx, node string, added ...api.Assignment) error {
+func checkNoneHeld(ctx context.Context, c *extension.Context, tx pgx.Tx, node string, added ...api.Assignment) error {
 	current, err := AssignmentsOf(ctx, tx, node)
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ func checkNoneHeld(ctx context.Context, tx pgx.Tx, node string, added ...api.Ass
 	for _, a := range append(current, added...) {
 		modules = append(modules, a.Module)
 	}
-	return lockModules(ctx, tx, modules...)
+	return lockModules(ctx, c, tx, modules...)
 }
 
 // AddDependencies assigns the provider modules that a node's modules require but do not have yet. It returns

@@ -40,7 +40,7 @@ func storeAssignmentChanges(
 	for _, a := range removals {
 		modules = append(modules, a.Module)
 	}
-	if err := lockModules(ctx, tx, modules...); err != nil {
+	if err := lockModules(ctx, c, tx, modules...); err != nil {
 		return nil, err
 	}
 	for _, a := range removals {

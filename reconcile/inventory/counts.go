@@ -37,7 +37,7 @@ func AllCounts(ctx context.Context, q Queryer) (counts map[string]api.ContainerC
 
 // SetCounts replaces a module's counts, without pushing or booking capacity.
 func SetCounts(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, counts api.ContainerCounts) error {
-	if err := lockModules(ctx, tx, module); err != nil {
+	if err := lockModules(ctx, c, tx, module); err != nil {
 		return err
 	}
 	_, err := tx.Exec(ctx, `INSERT INTO mesh.container_counts VALUES ($1, $2) ON CONFLICT (module) DO UPDATE SET counts = $2`, module, counts)

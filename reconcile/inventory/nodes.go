@@ -148,7 +148,7 @@ func (i *Inventory) addNode(ctx context.Context, c *extension.Context, tx pgx.Tx
 
 // deleteNodeAndBrokerAccounts deletes a node with all its records, broker accounts and queues.
 func (i *Inventory) deleteNodeAndBrokerAccounts(ctx context.Context, c *extension.Context, tx pgx.Tx, name string) error {
-	if err := checkNoneHeld(ctx, tx, name); err != nil {
+	if err := checkNoneHeld(ctx, c, tx, name); err != nil {
 		return err
 	}
 	if err := deleteRegistryRecord(ctx, c, tx, name); err != nil {

@@ -108,7 +108,7 @@ func ReadPaths(ctx context.Context, q Queryer, module string) (p Paths, _ error)
 
 // SetPathRule adds or replaces a rule, without pushing.
 func SetPathRule(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, rule api.PathRule) error {
-	if err := lockModules(ctx, tx, module); err != nil {
+	if err := lockModules(ctx, c, tx, module); err != nil {
 		return err
 	}
 	_, err := tx.Exec(ctx, `

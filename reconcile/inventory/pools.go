@@ -25,7 +25,7 @@ WHERE module = $2 AND node = $3`, pool, module, node)
 
 // UnassignForPool undoes [AssignForPool].
 func UnassignForPool(ctx context.Context, c *extension.Context, tx pgx.Tx, module, node string) error {
-	if err := lockModules(ctx, tx, module); err != nil {
+	if err := lockModules(ctx, c, tx, module); err != nil {
 		return err
 	}
 	_, err := unassignWithUnusedDependencies(ctx, c, tx, api.UnassignIn{Module: module, Node: node})

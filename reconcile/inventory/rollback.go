@@ -19,7 +19,7 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 	if err := LockAssignments(ctx, c.Tx); err != nil {
 		return err
 	}
-	if err := checkNoneHeld(ctx, c.Tx, node, assignments...); err != nil {
+	if err := checkNoneHeld(ctx, c.Context, c.Tx, node, assignments...); err != nil {
 		return err
 	}
 	newest, err := Manifests(ctx, c.Tx)

@@ -52,7 +52,7 @@ func SetShares(ctx context.Context, c *extension.Context, tx pgx.Tx, module stri
 	if len(owners) == 0 {
 		return nil
 	}
-	if err := lockModules(ctx, tx, append(slices.Collect(maps.Values(owners)), module)...); err != nil {
+	if err := lockModules(ctx, c, tx, append(slices.Collect(maps.Values(owners)), module)...); err != nil {
 		return err
 	}
 	mesh, err := Mesh(ctx, tx)

@@ -34,7 +34,7 @@ func CheckNotStopped(ctx context.Context, q Queryer, module string) error {
 // SetStopped marks a module as stopped or started, without pushing. A stopped module keeps its assignments, secrets
 // and providers, but its declarations have no containers, services or scheduled jobs.
 func SetStopped(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, stopped bool) error {
-	if err := lockModules(ctx, tx, module); err != nil {
+	if err := lockModules(ctx, c, tx, module); err != nil {
 		return err
 	}
 	sql, event := `DELETE FROM mesh.stopped_modules WHERE module = $1`, extension.Event{Type: "module.started"}

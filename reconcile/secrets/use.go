@@ -23,7 +23,7 @@ func useDatabase(ctx context.Context, c *extension.MethodContext, in api.Databas
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return out, err
 	}
-	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
+	if err := moduledata.CheckNotHeldByOthers(ctx, c.Tx, c.Parent.Holder, in.Module); err != nil {
 		return out, err
 	}
 	mesh, err := inventory.Mesh(ctx, c.Tx)

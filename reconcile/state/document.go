@@ -16,8 +16,8 @@ type document struct {
 	variables []variable          // replaces Config
 	policies  []schema.MeshBackup // replaces Backup
 	files     sopsfile.Set
-	commit    string // empty unless it is the watched file
-	part      Part   // zero for a whole file
+	commit    string   // empty unless it is the watched file
+	part      filePart // zero for a whole file
 }
 
 // variable is one variable of a config.

@@ -74,7 +74,7 @@ func changeProtection[In any](ctx context.Context, w *writer, method api.Call[In
 		return err
 	}
 	notes := out.Warnings
-	if partOf(ctx) != nil { // the deploy of a commit pushes them next
+	if w.Parent.Part != nil { // the deploy of a commit pushes them next
 		out.Pending = nil
 	}
 	for _, module := range out.Pending {

@@ -12,37 +12,15 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Part selects the entries of a commit's mesh.json that one step of its deploy plans or applies.
-type Part struct {
-	File *builds.MeshFile
-	// Held has the modules whose entries stay as they are, except for their suspensions, stops and passwords.
-	Held map[string]bool
-	// Variables, if set, leaves only the config variables that it accepts. Do not prune such a part.
-	Variables func(module, name string) bool
-	// BeforeBuilds makes a plan list the changes without trying them, because they may depend on the builds. It then also needs the
-	// values of the waiting entries.
-	BeforeBuilds bool
-	// AroundApply, if set, must call apply. It runs in the same transaction.
-	AroundApply func(tx pgx.Tx, apply func() error) error
-}
+// filePart applies a [parent.Part].
+type filePart parent.Part
 
-type partKey struct{}
-
-// WithPart returns a context for calls of state/plan and state/apply within the controller, which then use p as their file.
-func WithPart(ctx context.Context, p Part) context.Context {
-	return context.WithValue(ctx, partKey{}, &p)
-}
-
-func partOf(ctx context.Context) *Part {
-	p, _ := ctx.Value(partKey{}).(*Part)
-	return p
-}
-
-func (p Part) load() (*document, error) {
-	d, err := decodeMeshFile(p.File)
+func (p filePart) load() (*document, error) {
+	d, err := decodeMeshFile((*builds.MeshFile)(p.File))
 	if err != nil {
 		return nil, err
 	}
@@ -54,10 +32,10 @@ func (p Part) load() (*document, error) {
 	return &document{Mesh: schema.Mesh{Schema: d.Schema}, variables: selected, files: d.files, commit: d.commit, part: p}, nil
 }
 
-func (p Part) holds(kind, module string) bool { return p.Held[module] && kind != "password" }
+func (p filePart) holds(kind, module string) bool { return p.Held[module] && kind != "password" }
 
 // hideHeld removes the entries of the held modules from both sides of a comparison.
-func (p Part) hideHeld(current snapshot, wanted schema.Mesh) (snapshot, schema.Mesh) {
+func (p filePart) hideHeld(current snapshot, wanted schema.Mesh) (snapshot, schema.Mesh) {
 	if len(p.Held) == 0 {
 		return current, wanted
 	}

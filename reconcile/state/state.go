@@ -58,7 +58,7 @@ func Extension() extension.Extension {
 // planMeshDocument previews the changes that a mesh.json would make, by applying it in a savepoint and
 // rolling back.
 func planMeshDocument(ctx context.Context, c *extension.MethodContext, in api.StateIn) (api.StateOut, error) {
-	desired, err := loadRequestedMeshJSON(ctx, c.Tx, in)
+	desired, err := loadRequestedMeshJSON(ctx, c, in)
 	if err != nil {
 		return api.StateOut{}, err
 	}
@@ -81,7 +81,7 @@ func Rehearse(ctx context.Context, c *extension.MethodContext, file *builds.Mesh
 }
 
 func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in api.StateApplyIn) (api.StateOut, error) {
-	desired, err := loadRequestedMeshJSON(ctx, c.Tx, in.StateIn)
+	desired, err := loadRequestedMeshJSON(ctx, c, in.StateIn)
 	if err != nil {
 		return api.StateOut{}, err
 	}

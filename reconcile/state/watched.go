@@ -11,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -55,7 +54,7 @@ func compareWith(ctx context.Context, c *extension.MethodContext, desired *docum
 }
 
 func listDifferences(ctx context.Context, c *extension.MethodContext, _ api.None) (out api.StateOut, _ error) {
-	desired, err := loadRequestedMeshJSON(ctx, c.Tx, api.StateIn{Behind: true})
+	desired, err := loadRequestedMeshJSON(ctx, c, api.StateIn{Behind: true})
 	if _, refused := errors.AsType[*api.Error](err); refused { // the message can quote the entries of other modules
 		return out, &api.Error{Code: api.CodeNotFound, Message: "no valid mesh.json is watched", Remedy: "mesh behind"}
 	}
@@ -96,9 +95,9 @@ func decodeMeshFile(file *builds.MeshFile) (*document, error) {
 
 // loadRequestedMeshJSON returns the mesh.json included in the request. If in.Behind is set, it instead loads
 // mesh.json from the repository that the operator selected with `mesh repo state`.
-func loadRequestedMeshJSON(ctx context.Context, q inventory.Queryer, in api.StateIn) (*document, error) {
-	if part := partOf(ctx); part != nil {
-		return part.load()
+func loadRequestedMeshJSON(ctx context.Context, c *extension.MethodContext, in api.StateIn) (*document, error) {
+	if part := c.Parent.Part; part != nil {
+		return filePart(*part).load()
 	}
 	if !in.Behind {
 		desired, err := schema.ParseMesh(in.File, in.Document)
@@ -107,7 +106,7 @@ func loadRequestedMeshJSON(ctx context.Context, q inventory.Queryer, in api.Stat
 		}
 		return newDocument(desired, in.Encrypted)
 	}
-	file, err := builds.ReadMeshFile(ctx, q)
+	file, err := builds.ReadMeshFile(ctx, c.Tx)
 	switch {
 	case err != nil:
 		return nil, err

@@ -16,7 +16,6 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
-	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
@@ -142,9 +141,6 @@ func (r *restorer) resumeControlPlane(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if r.state.Recovers {
-			ctx = recovery.Request(ctx)
-		}
 		first, err := reconcile.Resume(ctx, input)
 		if err != nil {
 			return "", err
@@ -157,7 +153,7 @@ func (r *restorer) resumeControlPlane(ctx context.Context) (string, error) {
 }
 
 func (r *restorer) collectRestoredControllerInput(ctx context.Context) (reconcile.ResumeInput, error) {
-	input := reconcile.ResumeInput{Backup: r.backup, Epoch: r.state.Epoch, Address: r.Address, Built: r.built}
+	input := reconcile.ResumeInput{Backup: r.backup, Epoch: r.state.Epoch, Address: r.Address, Built: r.built, Recovers: r.state.Recovers}
 	var err error
 	if input.Config, err = r.ControllerConfig(); err != nil {
 		return input, err

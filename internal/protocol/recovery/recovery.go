@@ -3,7 +3,6 @@
 package recovery
 
 import (
-	"context"
 	"encoding/json"
 
 	"github.com/mesh-control/mesh/schema"
@@ -37,13 +36,3 @@ func RunningGeneration(report schema.Report) int64 {
 	_ = json.Unmarshal(report.Inventory[InventoryKey], &generation) // absent from most reports
 	return generation
 }
-
-type requestedKey struct{}
-
-// Request returns a context in which the restore of a mesh also prepares the recovery of its modules.
-func Request(ctx context.Context) context.Context {
-	return context.WithValue(ctx, requestedKey{}, true)
-}
-
-// IsRequested reports whether ctx comes from [Request].
-func IsRequested(ctx context.Context) bool { return ctx.Value(requestedKey{}) != nil }

@@ -45,7 +45,8 @@ func (s *service) advance(ctx context.Context, work *extension.Run, module strin
 		if r.run, err = activeRun(ctx, tx, module, "FOR UPDATE"); r.run == nil {
 			return err
 		}
-		if err := r.advanceSteps(moduledata.AsHolder(ctx, r.ID), tx); err != nil {
+		r.c = moduledata.AsHolder(work.Context, r.ID)
+		if err := r.advanceSteps(ctx, tx); err != nil {
 			return fmt.Errorf("advance the %s of %s: %w", r.Kind, module, err)
 		}
 		if i := r.currentStep(); i >= 0 && r.Plan[i].Command == "" {

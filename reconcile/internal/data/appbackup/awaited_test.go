@@ -17,7 +17,7 @@ func TestScheduleResumesForEachModuleAfterARestoreFromAFile(t *testing.T) {
 	m := newMesh(t)
 	m.backUp()
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
-		return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: "n1"})
+		return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: "n1"}, false)
 	})
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error { return abandonRuns(ctx, nil, tx, extension.Restore{}) })
 	m.skip(time.Hour)

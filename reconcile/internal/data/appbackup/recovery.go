@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	protocol "github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -99,11 +98,11 @@ func checkRecovery(ctx context.Context, q extension.Queryer) ([]api.Finding, err
 	return state.Findings(), nil
 }
 
-// PrepareRecovery records what each node ran, and stops the modules whose data was on the first one, if [protocol.IsRequested].
+// PrepareRecovery records what each node ran, and stops the modules whose data was on the first one, if that is requested.
 // The installer calls it on a database that it has just loaded, which still has that node's last declaration and report. No
 // controller can therefore start a module without its data.
-func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from archive.Summary) error {
-	if !protocol.IsRequested(ctx) {
+func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from archive.Summary, requested bool) error {
+	if !requested {
 		if _, err := tx.Exec(ctx, `DELETE FROM mesh.recovery`); err != nil {
 			return fmt.Errorf("delete the record of an earlier recovery: %w", err)
 		}

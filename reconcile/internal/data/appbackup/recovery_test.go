@@ -35,7 +35,7 @@ func (m *mesh) backUpForRecovery(modules ...string) (lose func(first string)) {
 	return func(first string) {
 		restoreMesh()
 		m.inTx(func(ctx context.Context, tx pgx.Tx) error {
-			return PrepareRecovery(recovery.Request(ctx), m.Context(), tx, archive.Summary{Node: first, Made: made})
+			return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: first, Made: made}, true)
 		})
 		m.wipe(first)
 		m.log = nil

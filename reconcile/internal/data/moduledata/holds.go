@@ -85,27 +85,32 @@ func Holds(ctx context.Context, q extension.Queryer) (byModule map[string]Hold, 
 	return byModule, nil
 }
 
-type holderKey struct{}
-
-// AsHolder returns a context in which the modules that a run holds pass [CheckNotHeld].
-func AsHolder(ctx context.Context, run string) context.Context {
-	return context.WithValue(ctx, holderKey{}, run)
+// AsHolder returns a copy of c with which the modules that a run holds can be changed.
+func AsHolder(c *extension.Context, run string) *extension.Context {
+	holder := *c
+	holder.Parent.Holder = run
+	return &holder
 }
-
-// IsHolder reports whether ctx comes from [AsHolder] for the hold's run.
-func (h Hold) IsHolder(ctx context.Context) bool { return ctx.Value(holderKey{}) == h.Run }
 
 // CheckNotHeld returns a conflict if one of the modules is held. Otherwise none can be held until tx ends. A caller that
 // locks the assignments must do so first.
 func CheckNotHeld(ctx context.Context, tx pgx.Tx, modules ...string) error {
+	return CheckNotHeldByOthers(ctx, tx, "", modules...)
+}
+
+// CheckNotHeldByOthers is like [CheckNotHeld], but accepts the holds of one run; see [AsHolder].
+func CheckNotHeldByOthers(ctx context.Context, tx pgx.Tx, run string, modules ...string) error {
 	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock_shared(hashtext('mesh.module_holds'))`); err != nil {
 		return fmt.Errorf("lock the holds: %w", err)
 	}
 	holds, err := Holds(ctx, tx)
+	if err != nil {
+		return err
+	}
 	for _, module := range modules {
-		if hold, held := holds[module]; held && !hold.IsHolder(ctx) {
+		if hold, held := holds[module]; held && hold.Run != run {
 			return hold.Refusal(module)
 		}
 	}
-	return err
+	return nil
 }

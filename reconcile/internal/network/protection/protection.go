@@ -6,7 +6,6 @@ package protection
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strings"
 
@@ -124,16 +123,6 @@ func (s Set) ForBackup(module string) (ids []string) {
 	}
 	return ids
 }
-
-type keepKey struct{}
-
-// KeepDeployed marks a context as that of a change which is neither a deploy nor a push; see [Set.KeepsDeployed].
-func KeepDeployed(ctx context.Context) context.Context {
-	return context.WithValue(ctx, keepKey{}, true)
-}
-
-// MustKeepDeployed reports whether [KeepDeployed] has marked the context.
-func MustKeepDeployed(ctx context.Context) bool { return ctx.Value(keepKey{}) != nil }
 
 // Describe returns the routes that a selector covers, for a message.
 func Describe(s api.RouteSelector) string {

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -265,10 +266,8 @@ func (d *deploy) requestBuild(ctx context.Context, r *runner, module string) (ap
 	if module != r.Module {
 		return api.BuildRequest.Do(ctx, client, in)
 	}
-	if r.Promotion != nil {
-		ctx = builds.ForPromotion(ctx, *r.Promotion)
-	}
-	return api.BuildRequest.Do(builds.ForDeploy(ctx, r.requireUnfinished(ctx)), client, in)
+	step := parent.Operation{Build: &parent.Build{Check: r.requireUnfinished(ctx), Promotion: r.Promotion}}
+	return api.BuildRequest.Do(ctx, step.Client(client), in)
 }
 
 // requireUnfinished returns a check that fails another transaction if the operation has ended.

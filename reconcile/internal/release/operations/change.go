@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -163,34 +164,37 @@ func (c *carriedChange) prepare(ctx context.Context, r *runner) (run, audit func
 
 // preview plans a release as if the module had the change. c may be nil.
 func (c *carriedChange) preview(ctx context.Context, r *runner, in api.ReleaseIn) (api.ReleasePlan, error) {
+	var own parent.Release
 	if c.isUnapplied() {
 		run, _, err := c.prepare(ctx, r)
 		if err != nil {
 			return api.ReleasePlan{}, err
 		}
-		ctx = releases.BeforeDraft(ctx, run)
+		own.BeforeDraft = run
 	}
-	return api.ReleasePreview.Do(ctx, r.asRequester(), in)
+	return api.ReleasePreview.Do(ctx, r.releaseClient(own), in)
 }
 
 // startRelease is like [runner.startRelease], and applies the change in the same transaction. c may be nil.
 func (c *carriedChange) startRelease(ctx context.Context, r *runner, in api.ReleaseIn, check func(pgx.Tx) error) error {
 	if !c.isUnapplied() {
-		return r.startRelease(ctx, in, check)
+		return r.startRelease(ctx, in, parent.Release{OnStart: func(tx pgx.Tx, _ int64) error { return check(tx) }})
 	}
 	run, audit, err := c.prepare(ctx, r)
 	if err != nil {
 		return err
 	}
-	changing := releases.BeforeDraft(ctx, func(tx pgx.Tx) (err error) {
-		c.Applied, err = recordChange(ctx, tx, r.Module, run)
-		return err
-	})
-	err = r.startRelease(changing, in, func(tx pgx.Tx) error {
-		if err := check(tx); err != nil {
+	err = r.startRelease(ctx, in, parent.Release{
+		BeforeDraft: func(tx pgx.Tx) (err error) {
+			c.Applied, err = recordChange(ctx, tx, r.Module, run)
 			return err
-		}
-		return audit(tx)
+		},
+		OnStart: func(tx pgx.Tx, _ int64) error {
+			if err := check(tx); err != nil {
+				return err
+			}
+			return audit(tx)
+		},
 	})
 	if err != nil {
 		c.Applied = nil

@@ -13,7 +13,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/state"
 )
@@ -102,7 +101,6 @@ func (d *deploy) advance(ctx context.Context, r *runner) error {
 	first := stage{api.DeployPoll, d.pollSource}
 	if d.Request.From != "" {
 		first = stage{api.DeployPromote, d.preparePromotion}
-		ctx = protection.KeepDeployed(ctx) // its question comes before the plan, which would warn
 	}
 	err := d.runStages(ctx, r, []stage{first, {api.DeployBuild, d.build}, {api.DeployPlan, d.plan}, {api.DeployRelease, d.release}})
 	if failure, failed := errors.AsType[*api.Error](err); failed && d.Change != nil {

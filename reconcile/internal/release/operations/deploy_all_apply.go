@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/state"
 )
@@ -46,7 +47,8 @@ func (a *commitApplier) compare(ctx context.Context, r commitRun) error {
 		return nil
 	}
 	in := api.StateIn{Behind: true, Prune: r.Request.Prune}
-	plan, err := api.StatePlan.Do(state.WithPart(ctx, state.Part{File: file, BeforeBuilds: true}), r.asRequester(), in)
+	part := parent.Part{File: (*parent.MeshFile)(file), BeforeBuilds: true}
+	plan, err := api.StatePlan.Do(ctx, parent.Operation{Part: &part}.Client(r.asRequester()), in)
 	if err != nil {
 		return err
 	}
@@ -94,7 +96,7 @@ func (a *commitApplier) apply(ctx context.Context, r commitRun) error {
 	if r.Contents.MeshFile == nil || a.Matches || a.Applies >= maxApplies {
 		return nil
 	}
-	part := state.Part{File: r.Contents.MeshFile, Held: map[string]bool{}}
+	part := parent.Part{File: (*parent.MeshFile)(r.Contents.MeshFile), Held: map[string]bool{}}
 	for module := range r.Builder.Held {
 		part.Held[module] = true
 	}
@@ -149,7 +151,7 @@ func (a *commitApplier) applyBuildVariables(ctx context.Context, r commitRun, mo
 	if r.Contents.MeshFile == nil || a.Matches || len(listed) == 0 {
 		return nil
 	}
-	part := state.Part{File: r.Contents.MeshFile, Variables: func(module, name string) bool {
+	part := parent.Part{File: (*parent.MeshFile)(r.Contents.MeshFile), Variables: func(module, name string) bool {
 		return listed[module] != nil && (buildrules.IsPublicVariable(name) || slices.Contains(listed[module], name))
 	}}
 	_, err := a.applyPart(ctx, r, part, false, func(tx pgx.Tx, _ []api.StateChange, apply func() error) error {
@@ -177,10 +179,10 @@ func (a *commitApplier) applyBuildVariables(ctx context.Context, r commitRun, mo
 // applyPart applies a part of the file as the requester, unless the mesh matches it. record must call apply. Its changes to the operation
 // are stored in the same transaction.
 func (a *commitApplier) applyPart(
-	ctx context.Context, r commitRun, part state.Part, prune bool, record func(tx pgx.Tx, changes []api.StateChange, apply func() error) error,
+	ctx context.Context, r commitRun, part parent.Part, prune bool, record func(tx pgx.Tx, changes []api.StateChange, apply func() error) error,
 ) (api.StateOut, error) {
 	in := api.StateApplyIn{StateIn: api.StateIn{Behind: true, Prune: prune}}
-	plan, err := api.StatePlan.Do(state.WithPart(ctx, part), r.asRequester(), in.StateIn)
+	plan, err := api.StatePlan.Do(ctx, parent.Operation{Part: &part}.Client(r.asRequester()), in.StateIn)
 	if err != nil {
 		return plan, err
 	}
@@ -208,7 +210,7 @@ func (a *commitApplier) applyPart(
 				return record(tx, changes, apply)
 			})
 		}
-		_, err := api.StateApply.Do(state.WithPart(ctx, part), r.asRequester(), in)
+		_, err := api.StateApply.Do(ctx, parent.Operation{Part: &part}.Client(r.asRequester()), in)
 		return err
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
@@ -82,7 +83,8 @@ func (b *commitBuilds) request(ctx context.Context, r commitRun) error {
 }
 
 func (b *commitBuilds) requestModules(ctx context.Context, r commitRun, key string, in api.BuildRequestIn) error {
-	requested, err := api.BuildRequest.Do(builds.ForCommit(ctx, r.requireUnfinished(ctx)), r.once(key), in)
+	step := parent.Operation{Build: &parent.Build{Check: r.requireUnfinished(ctx), WholeCommit: true}}
+	requested, err := api.BuildRequest.Do(ctx, step.Client(r.once(key)), in)
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -41,7 +41,7 @@ func (p *commitPush) start(ctx context.Context, r commitRun) error {
 	selection := selectModules(r, manifests)
 	in := r.Request
 	asks := in.Review && in.Expect == ""
-	plan, err := api.DeliveryPlan.Do(delivery.Select(ctx, selection), r.asRequester(), api.PlanIn{
+	plan, err := api.DeliveryPlan.Do(ctx, parent.Operation{Selection: selection}.Client(r.asRequester()), api.PlanIn{
 		Behind: true, Retry: in.Retry, NoBackup: in.NoBackup, Modules: in.NoPush || asks,
 	})
 	if err != nil {
@@ -126,8 +126,8 @@ func (p *commitPush) readEarlier(ctx context.Context, r commitRun) error {
 }
 
 // selectModules returns the repository's modules and those that its mesh.json has changed, except the ones that are held back.
-func selectModules(r commitRun, manifests map[string]inventory.ManifestRow) *delivery.Selection {
-	s := &delivery.Selection{Modules: map[string]bool{}, Providers: map[string]bool{}, Sections: r.Order.Sections}
+func selectModules(r commitRun, manifests map[string]inventory.ManifestRow) *parent.Selection {
+	s := &parent.Selection{Modules: map[string]bool{}, Providers: map[string]bool{}, Sections: r.Order.Sections}
 	maps.Copy(s.Modules, r.Order.Changed)
 	for _, module := range r.Order.Leftover {
 		s.Modules[module] = true
@@ -195,7 +195,7 @@ func (p *commitPush) noteHolds(ctx context.Context, r commitRun, plan api.PlanOu
 	return nil
 }
 
-func (p *commitPush) push(ctx context.Context, r commitRun, selection *delivery.Selection, plans map[string]string) error {
+func (p *commitPush) push(ctx context.Context, r commitRun, selection *parent.Selection, plans map[string]string) error {
 	in := api.PushIn{Plans: plans, Retry: r.Request.Retry, NoBackup: r.Request.NoBackup, SoakSeconds: r.Request.SoakSeconds}
 	return r.saveWithin(ctx, func(save func(pgx.Tx, func() error) error) error {
 		selection.OnPush = func(tx pgx.Tx, results []api.NodePush) error {
@@ -216,13 +216,13 @@ func (p *commitPush) push(ctx context.Context, r commitRun, selection *delivery.
 				return nil
 			})
 		}
-		_, err := api.DeliveryPush.Do(delivery.Select(ctx, selection), r.asRequester(), in)
+		_, err := api.DeliveryPush.Do(ctx, parent.Operation{Selection: selection}.Client(r.asRequester()), in)
 		return err
 	})
 }
 
 // checkBuildsAreCurrent refuses a push that would send the build of another commit, which another command has made meanwhile.
-func checkBuildsAreCurrent(ctx context.Context, tx pgx.Tx, r commitRun, selection *delivery.Selection) error {
+func checkBuildsAreCurrent(ctx context.Context, tx pgx.Tx, r commitRun, selection *parent.Selection) error {
 	manifests, err := inventory.Manifests(ctx, tx)
 	if err != nil {
 		return err

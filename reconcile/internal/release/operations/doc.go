@@ -14,7 +14,7 @@
 //   - A deploy can carry a change of config, domain or password. It is planned in a transaction that is rolled back, stored in
 //     the one that starts the release, and undone in the one that fails the operation.
 //   - A deploy-all takes one commit through builds, its mesh.json and a push. It calls the methods of those commands, and limits
-//     them through their context: see builds.ForCommit, state.WithPart and delivery.Select.
+//     them as their parent: see package parent.
 //   - A restore of the mesh cancels the unfinished operations, so that an old removal cannot run again.
 //
 // The deletion of a tenant has a row of its own. It stops each of the tenant's modules with a release, and then starts a removal.

@@ -12,24 +12,31 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 )
 
-// startRelease starts a release as the requester. The same transaction appends it to the operation's releases, and stores
-// the task. check, if not nil, runs there too, with the assignments locked.
-func (r *runner) startRelease(ctx context.Context, in api.ReleaseIn, check func(pgx.Tx) error) error {
+// releaseClient returns the client with which the requester plans or starts a release of the operation.
+func (r *runner) releaseClient(own parent.Release) api.Caller {
+	own.KeepsProtection = r.Promotion != nil // its question comes before the plan, which would warn
+	return parent.Operation{Release: own}.Client(r.asRequester())
+}
+
+// startRelease starts a release as the requester. The same transaction runs the functions of own, appends the release to the
+// operation's, and stores the task.
+func (r *runner) startRelease(ctx context.Context, in api.ReleaseIn, own parent.Release) error {
 	var started operation
-	recording := releases.OnStart(ctx, func(tx pgx.Tx, id int64) error {
-		if check != nil {
-			if err := check(tx); err != nil {
+	onStart := own.OnStart
+	own.OnStart = func(tx pgx.Tx, id int64) error {
+		if onStart != nil {
+			if err := onStart(tx, id); err != nil {
 				return err
 			}
 		}
 		started = *r.operation // the transaction may be retried
 		started.Releases, started.Applying = append(slices.Clone(r.Releases), id), true
 		return r.service.save(ctx, tx, &started)
-	})
-	if _, err := api.ReleaseStart.Do(recording, r.asRequester(), in); err != nil {
+	}
+	if _, err := api.ReleaseStart.Do(ctx, r.releaseClient(own), in); err != nil {
 		return err
 	}
 	*r.operation = started

@@ -41,7 +41,7 @@ func (t *removalTask) advance(ctx context.Context, r *runner) error {
 	if err := checkStillHeld(ctx, r.Store, r.operation); err != nil {
 		return err
 	}
-	err := t.runSteps(moduledata.AsHolder(ctx, r.holder()), r)
+	err := t.runSteps(ctx, r)
 	if pending, ok := errors.AsType[removal.PendingError](err); ok {
 		return r.wait(string(pending))
 	}
@@ -70,7 +70,8 @@ func checkStillHeld(ctx context.Context, q extension.Queryer, op *operation) err
 }
 
 func (r *runner) removalSteps() removal.Steps {
-	return removal.Steps{Context: r.Context, Module: r.Module, Tx: func(ctx context.Context, change func(pgx.Tx) error) error {
+	holder := moduledata.AsHolder(r.Context, r.holder())
+	return removal.Steps{Context: holder, Module: r.Module, Tx: func(ctx context.Context, change func(pgx.Tx) error) error {
 		return r.Tx(ctx, func(tx pgx.Tx) error {
 			if err := inventory.LockAssignments(ctx, tx); err != nil {
 				return err
@@ -105,13 +106,13 @@ func (t *removalTask) prepare(ctx context.Context, r *runner) error {
 func (t *removalTask) undeploy(ctx context.Context, r *runner) error {
 	if t.Release == 0 {
 		var started int64
-		recording := releases.OnStart(ctx, func(tx pgx.Tx, id int64) error {
-			started = id
-			return checkStillHeld(ctx, tx, r.operation)
-		})
 		steps := r.removalSteps()
 		steps.NoBackup = t.Plan.NoBackup
-		err := steps.Undeploy(recording, "mesh rm by "+r.By) // repeating it finds the release
+		steps.OnStart = func(tx pgx.Tx, id int64) error {
+			started = id
+			return checkStillHeld(ctx, tx, r.operation)
+		}
+		err := steps.Undeploy(ctx, "mesh rm by "+r.By) // repeating it finds the release
 		t.Release = started
 		return err
 	}
@@ -214,7 +215,7 @@ func (t *removalTask) cleanUp(ctx context.Context, c *extension.Context, tx pgx.
 // forget also deletes the module's earlier operations, whose plans can hold config. Those that the removal has overruled may
 // still have a watcher, so they only lose their plans.
 func (t *removalTask) forget(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error {
-	if err := t.Plan.ForgetRecords(moduledata.AsHolder(ctx, op.holder()), c, tx); err != nil {
+	if err := t.Plan.ForgetRecords(ctx, moduledata.AsHolder(c, op.holder()), tx); err != nil {
 		return err
 	}
 	if t.Plan.KeepsRecords() {

@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/access/requesters"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 )
 
 // delegator is implemented by [extension.Context.API]. It is not part of the contract with plugins.
@@ -22,6 +23,13 @@ type requesterAPI struct {
 	run            *extension.Run
 	requester      requesters.Requester
 	idempotencyKey string
+	parent         parent.Operation
+}
+
+// WithParent implements [parent.Carrier].
+func (c requesterAPI) WithParent(operation parent.Operation) api.Caller {
+	c.parent = operation
+	return c
 }
 
 func (c requesterAPI) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
@@ -29,7 +37,8 @@ func (c requesterAPI) Post(ctx context.Context, path string, body []byte) ([]byt
 	if err != nil {
 		return nil, err
 	}
-	return c.run.API.(delegator).As(caller, c.idempotencyKey).Post(ctx, path, body)
+	client := c.run.API.(delegator).As(caller, c.idempotencyKey)
+	return c.parent.Client(client).Post(ctx, path, body)
 }
 
 // asRequester returns the client for an operation's steps. In contrast, r.API has all permissions.
@@ -38,7 +47,7 @@ func (r *runner) asRequester() api.Caller { return requesterAPI{run: r.Run, requ
 // once is like asRequester, but repeating a call with the same name and input returns the first response. The method must
 // accept an idempotency key.
 func (r *runner) once(name string) api.Caller {
-	return requesterAPI{r.Run, r.requester, r.idempotencyKey(name)}
+	return requesterAPI{run: r.Run, requester: r.requester, idempotencyKey: r.idempotencyKey(name)}
 }
 
 // idempotencyKey includes the time, because a restored mesh uses IDs again.

@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -175,10 +174,10 @@ func (d *drafter) pinNewDependencies(ctx context.Context, last delivery.Pushed, 
 }
 
 func (d *drafter) compose(ctx context.Context, node string) error {
-	if d.release.Kind == api.ReleaseRollback || d.release.Kind == api.ReleaseScale || d.release.WithData || d.release.KeepsProtection {
-		ctx = protection.KeepDeployed(ctx)
-	}
-	draft, err := d.delivery.ComposeDraft(ctx, d.ext, d.tx, node, d.sections[node], d.pinned[node])
+	r := d.release
+	ext := *d.ext
+	ext.Parent.Release.KeepsProtection = r.Kind == api.ReleaseRollback || r.Kind == api.ReleaseScale || r.WithData || r.KeepsProtection
+	draft, err := d.delivery.ComposeDraft(ctx, &ext, d.tx, node, d.sections[node], d.pinned[node])
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -139,7 +138,10 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 		}
 		status = d.status()
 		limitRelease(c.Scope, &status)
-		return runStartHook(ctx, tx, status.ID)
+		if onStart := c.Parent.Release.OnStart; onStart != nil {
+			return onStart(tx, status.ID)
+		}
+		return nil
 	})
 	return status, err
 }
@@ -208,8 +210,9 @@ func (s *service) draftRequest(
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return d, err
 	}
-	if hook := draftHook(ctx); hook != nil {
-		if err := hook(c.Tx); err != nil {
+	beforeDraft := c.Parent.Release.BeforeDraft
+	if beforeDraft != nil {
+		if err := beforeDraft(c.Tx); err != nil {
 			return d, err
 		}
 	}
@@ -222,7 +225,8 @@ func (s *service) draftRequest(
 		}
 	}
 	r := newRelease(in, c.Caller.Name)
-	r.KeepsProtection = protection.MustKeepDeployed(ctx)
+	r.KeepsProtection = c.Parent.Release.KeepsProtection
+	r.carriesChange = beforeDraft != nil
 	if in.Kind == api.ReleaseRollback {
 		if r.Rollback, err = newRollbackRequest(ctx, c.Tx, in); err != nil {
 			return d, err

@@ -49,7 +49,7 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 	if err := p.describeCounts(ctx, q, &plan); err != nil {
 		return plan, err
 	}
-	if err := describeChangedVariables(ctx, q, &plan); err != nil {
+	if err := p.describeChangedVariables(ctx, q, &plan); err != nil {
 		return plan, err
 	}
 	for _, s := range p.steps {
@@ -76,12 +76,12 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 	return plan, nil
 }
 
-func describeChangedVariables(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) (err error) {
+func (p *planner) describeChangedVariables(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) (err error) {
 	if plan.Kind != api.ReleaseDeploy || plan.Manifest == "" {
 		return nil
 	}
 	plan.ChangedVariables, _, err = builds.ChangedVariables(ctx, q, plan.Manifest)
-	if len(plan.ChangedVariables) > 0 && draftHook(ctx) == nil { // a deploy that carries a change builds again by itself
+	if len(plan.ChangedVariables) > 0 && !p.carriesChange { // a deploy that carries a change builds again by itself
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{
 			Module: plan.Module, Message: "this build has other values of " + strings.Join(plan.ChangedVariables, ", ") + " than the config",
 			Remedy: "mesh deploy " + plan.Module + " --keep-build builds the deployed commit again",

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/access/requesters"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -35,7 +36,7 @@ func (s *service) startPush(
 		return nil, 0, err
 	}
 	in.Plans = waves[0]
-	d, err := s.prepareWave(ctx, c.Tx, in, c.Caller.Name)
+	d, err := s.prepareWave(ctx, c.Tx, in, c.Parent.Selection, c.Caller.Name)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -116,8 +117,8 @@ type wave struct {
 	leavesGrants bool
 }
 
-func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, by string) (*wave, error) {
-	reviewed, err := s.delivery.ReadReviewed(ctx, tx, in.Plans, in.Retry)
+func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, selected *parent.Selection, by string) (*wave, error) {
+	reviewed, err := s.delivery.ReadSelected(ctx, tx, selected, in.Plans, in.Retry)
 	if err != nil {
 		return nil, err
 	}

@@ -35,6 +35,8 @@ type progress struct {
 	Restored      versions `json:"restored,omitempty"` // see [Restore.Versions]
 	// KeepsProtection is set for a deploy whose plan nobody reviews, which must not loosen its routes; see package protection.
 	KeepsProtection bool `json:"keepsProtection,omitempty"`
+	// carriesChange is set for a draft that includes a change of its operation, such as a config variable.
+	carriesChange bool
 	// Settings names the settings that the request changed. A failure restores them.
 	Settings []string `json:"settings,omitempty"`
 	// Counts is set if the request changes numbers of copies.

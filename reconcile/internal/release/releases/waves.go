@@ -235,7 +235,7 @@ func (p *pushRunner) prepareNextWave(ctx context.Context) (*wave, error) {
 	}
 	in := api.PushIn{Plans: maps.Clone(p.Later[0]), Retry: own.Retry, Whole: p.Whole, NoBackup: own.NoBackup, SoakSeconds: p.SoakSeconds}
 	maps.DeleteFunc(in.Plans, func(node, _ string) bool { return !slices.Contains(known, node) })
-	return own.prepareWave(ctx, own.tx, in, own.By)
+	return own.prepareWave(ctx, own.tx, in, nil, own.By)
 }
 
 // checkNodes returns the selected nodes that have yet to apply their complete declarations, and those that will not. It skips the nodes that

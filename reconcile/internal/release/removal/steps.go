@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/internal/release/queue"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -29,6 +30,8 @@ type Steps struct {
 	Module string
 	// NoBackup lets [Steps.Undeploy] delete the files outside volumes without a restore point.
 	NoBackup bool
+	// OnStart, if set, runs in the transaction that stores the release of [Steps.Undeploy].
+	OnStart func(tx pgx.Tx, id int64) error
 }
 
 // Undeploy unassigns the module and releases that change alone. It is pending until no declaration has the module.
@@ -43,7 +46,8 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	if !needed {
 		return err
 	}
-	release, err := api.ReleaseStart.Do(ctx, s.API, api.ReleaseIn{Module: s.Module, Kind: api.ReleaseScale, Reason: reason, NoBackup: s.NoBackup})
+	client := parent.Operation{Release: parent.Release{OnStart: s.OnStart}}.Client(s.API)
+	release, err := api.ReleaseStart.Do(ctx, client, api.ReleaseIn{Module: s.Module, Kind: api.ReleaseScale, Reason: reason, NoBackup: s.NoBackup})
 	if err != nil {
 		return err
 	}
@@ -62,7 +66,7 @@ func (s Steps) WaitInQueue(ctx context.Context) error {
 		return err
 	}
 	hold, held := holds[s.Module]
-	if held && !hold.IsHolder(ctx) {
+	if held && hold.Run != s.Parent.Holder {
 		others = append(others, hold.Entry())
 	}
 	decision := queue.Decide(own, others)

@@ -1,0 +1,92 @@
+// Package parent defines what a stored operation, such as a deploy, adds to the API calls that are its steps.
+//
+// An operation calls the methods of the ordinary commands, so that each step is authorised and audited. It limits those calls, and
+// runs its own checks and writes in their transactions. The caller states that with [Operation.Client], and the method reads it from
+// extension.Context.Parent. It is never encoded, so a remote client cannot set it. The calls that the method makes do not inherit it.
+package parent
+
+import (
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// Operation is the parent of a call. It is zero for a call that is no step of an operation.
+type Operation struct {
+	// Build is set for the builds/request of a deploy.
+	Build *Build
+	// Release applies to releases/plan and releases/start.
+	Release Release
+	// Selection limits delivery/plan and delivery/push. The push must have one wave.
+	Selection *Selection
+	// Part replaces the file of state/plan and state/apply.
+	Part *Part
+	// Holder names the run whose held modules the call may change; see moduledata.AsHolder.
+	Holder string
+}
+
+// Client returns a client whose calls have o as their parent. via must be the API of an extension's context, or derived from it.
+func (o Operation) Client(via api.Caller) api.Caller { return via.(Carrier).WithParent(o) }
+
+// Carrier is a client that calls methods within the controller.
+type Carrier interface {
+	api.Caller
+	// WithParent returns a copy whose calls have the given parent.
+	WithParent(Operation) api.Caller
+}
+
+// Build marks a build request as that of a deploy, which may make any commit current.
+type Build struct {
+	// Check runs in the request's transaction, and must fail if the deploy has ended.
+	Check func(pgx.Tx) error
+	// WholeCommit lets the request name several modules with the commit. A base's earlier failure then holds back its users, as
+	// with --behind.
+	WholeCommit bool
+	// Promotion, if set, makes the build take the artifacts of an environment.
+	Promotion *api.Promotion
+}
+
+// Release holds an operation's share of a release. Its functions run with the assignments locked, and their errors refuse the release.
+type Release struct {
+	// BeforeDraft, if set, runs before the release is drafted. Its changes are part of the plan, and are committed only with the release.
+	BeforeDraft func(pgx.Tx) error
+	// OnStart, if set, runs in the transaction that stores the release.
+	OnStart func(tx pgx.Tx, id int64) error
+	// KeepsProtection is set for a change whose plan nobody reviews. Its routes keep their deployed passwords and conditions.
+	KeepsProtection bool
+}
+
+// Selection limits a plan or a push to some modules. The others keep their pushed versions, and do not affect the hashes.
+type Selection struct {
+	Modules map[string]bool
+	// Providers are sent only to the nodes on which they are a new dependency.
+	Providers map[string]bool
+	// Sections also sends what belongs to no module.
+	Sections bool
+	// OnPush runs in the transaction of a push, with the assignments locked. Its error refuses the push.
+	OnPush func(pgx.Tx, []api.NodePush) error
+}
+
+// Part selects the entries of a commit's mesh.json that one step of its deploy plans or applies.
+type Part struct {
+	File *MeshFile
+	// Held has the modules whose entries stay as they are, except for their suspensions, stops and passwords.
+	Held map[string]bool
+	// Variables, if set, leaves only the config variables that it accepts. Do not prune such a part.
+	Variables func(module, name string) bool
+	// BeforeBuilds makes a plan list the changes without trying them, because they may depend on the builds. It then also needs the
+	// values of the waiting entries.
+	BeforeBuilds bool
+	// AroundApply, if set, must call apply. It runs in the same transaction.
+	AroundApply func(tx pgx.Tx, apply func() error) error
+}
+
+// MeshFile is convertible to builds.MeshFile, which describes its fields and cannot be imported here.
+type MeshFile struct {
+	Repository string
+	Commit     string
+	Document   []byte
+	Error      string
+	Others     []string
+	Encrypted  map[string][]byte
+}
