@@ -28,7 +28,7 @@
 // Most packages explain their design in their package comment.
 //
 //   - API: api, apiclient, command, internal/apidoc
-//   - Framework, work queue, transactions: extension, work, internal/parent
+//   - Framework, work queue, transactions: extension, work, internal/parent, internal/ports
 //   - Nodes, joining, secrets, mesh.json: inventory, internal/machines/cloudjoin, secrets, state, internal/release/refplan
 //   - Scheduling, healing: placement, capacity
 //   - Build queue, platforms: builds

@@ -15,10 +15,10 @@ const (
 	ReasonUnreachable    = "RepositoryUnreachable"
 	ReasonAuthentication = string(git.AuthenticationFailed)
 	ReasonHostKey        = string(git.HostKeyUnknown)
-	ReasonCertificate    = "CertificateUnknown" // same as git.CertificateUnknown
-	ReasonFormat         = "UnsupportedFormat"  // same as git.UnsupportedFormat
+	reasonCertificate    = "CertificateUnknown" // same as git.CertificateUnknown
+	reasonFormat         = "UnsupportedFormat"  // same as git.UnsupportedFormat
 	ReasonRef            = string(git.RefNotFound)
-	ReasonRefAmbiguous   = "RefAmbiguous" // same as git.RefAmbiguous
+	reasonRefAmbiguous   = "RefAmbiguous" // same as git.RefAmbiguous
 	ReasonEmpty          = string(git.EmptyRepository)
 	ReasonTooLarge       = "RepositoryTooLarge"
 	ReasonPath           = "PathNotFound"

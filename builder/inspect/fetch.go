@@ -121,11 +121,11 @@ func fetchError(err error) error {
 			failure.Option, failure.Hints = schema.OptionCredential, []string{"use a credential that can read this repository and has not expired"}
 		case clone.ReasonHostKey:
 			failure.Option, failure.Hints = schema.OptionHostKeys, []string{cause.Remedy}
-		case string(git.RepositoryNotFound), clone.ReasonCertificate, clone.ReasonFormat:
+		case string(git.RepositoryNotFound), string(git.CertificateUnknown), string(git.UnsupportedFormat):
 			failure.Hints = []string{cause.Remedy}
 		case clone.ReasonRef:
 			failure.Option = schema.OptionRef
-		case clone.ReasonRefAmbiguous:
+		case string(git.RefAmbiguous):
 			failure.Option = schema.OptionRef
 			failure.Hints = []string{cause.Remedy}
 		}

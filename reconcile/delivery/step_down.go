@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/release/releasetags"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -14,7 +15,7 @@ import (
 // stepDownFinder finds the modules that go to a lower release tag. The plans of all nodes share its results.
 type stepDownFinder struct {
 	mu    sync.Mutex
-	known map[[2]string]string // see [inventory.DescribeStepDown], by the digests of both manifests
+	known map[[2]string]string // see [releasetags.DescribeStepDown], by the digests of both manifests
 }
 
 func (f *stepDownFinder) warnings(ctx context.Context, q inventory.Queryer, before, after *schema.Declaration) (warnings []api.PlanWarning, _ error) {
@@ -50,7 +51,7 @@ func (f *stepDownFinder) describe(ctx context.Context, q inventory.Queryer, from
 	if err != nil {
 		return "", err
 	}
-	step, err := inventory.DescribeStepDown(ctx, q, manifests[from].Source, manifests[to].Source)
+	step, err := releasetags.DescribeStepDown(ctx, q, manifests[from].Source, manifests[to].Source)
 	if err != nil {
 		return "", err
 	}

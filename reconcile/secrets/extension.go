@@ -31,6 +31,7 @@ func (s *Secrets) Extension() extension.Extension {
 		Requires:       []string{"inventory"},
 		Migrations:     store.Embedded(migrationFiles, "secrets"),
 		Gives:          extension.Ports{Secrets: s, ModuleSecrets: s},
+		Parts:          []extension.Part{port{s}.part()},
 		CommandKinds:   []command.Kind{command.DropDatabase},
 		StatusHandlers: []extension.StatusHandler{recordApplied},
 		SelfCheck:      checkDatabases,

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/mesh-control/mesh/internal/project/sopsfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -27,6 +27,7 @@ func Extension() extension.Extension {
 		Migrations: extension.Migrations(migrations, "state"),
 		Catalog:    extension.Catalog{Actions: []string{api.StateExport.Action, api.StateApply.Action}},
 		SelfCheck:  checkWatchedMeshJSON,
+		Parts:      []extension.Part{port{}.part()},
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
 				extension.Handle(api.StateExport, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.StateExportOut, error) {
@@ -90,7 +91,7 @@ func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in
 		if out, err = applyMeshJSON(ctx, c, desired, in, false); err != nil {
 			return err
 		}
-		return MissingError(out)
+		return ports.MissingError(out)
 	}
 	if around := desired.part.AroundApply; around != nil {
 		err = around(c.Tx, apply)
@@ -98,18 +99,6 @@ func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in
 		err = apply()
 	}
 	return out, err
-}
-
-// MissingError returns the refusal for a plan that has [api.StateOut.Missing] references, or nil.
-func MissingError(plan api.StateOut) error {
-	if len(plan.Missing) == 0 {
-		return nil
-	}
-	names := make([]string, len(plan.Missing))
-	for i, missing := range plan.Missing {
-		names[i] = missing.Message
-	}
-	return &api.Error{Code: api.CodeBlocked, Message: strings.Join(names, "; "), Remedy: plan.Missing[0].Remedy}
 }
 
 var errPlanChanged = &api.Error{

@@ -33,7 +33,7 @@ func Extension(points restorepoint.Service) extension.Extension {
 	periodic := []extension.Periodic{{Key: workKey, Every: idleInterval}}
 	return extension.Extension{
 		Name:       "environments",
-		Requires:   []string{"builds", "capacity", "delivery"},
+		Requires:   []string{"builds", "capacity", "delivery", "state"},
 		Migrations: extension.Migrations(migrations, "environments"),
 		API:        s.methods,
 		Reconcilers: []extension.Reconciler{

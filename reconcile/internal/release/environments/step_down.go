@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/releasetags"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -20,7 +21,7 @@ func pauseStepDowns(ctx context.Context, run *extension.Run, sources []source) e
 	if !ok || len(sources) == 0 {
 		return nil
 	}
-	higher, err := inventory.CommitsAboveWatchedTag(ctx, run.Store)
+	higher, err := releasetags.CommitsAboveWatchedTag(ctx, run.Store)
 	if err != nil {
 		return err
 	}

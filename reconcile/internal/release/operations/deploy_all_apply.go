@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/parent"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/state"
 )
 
 // maxApplies covers a mesh.json that adds an environment, then its modules' config, and then what needs their builds.
@@ -186,7 +186,7 @@ func (a *commitApplier) applyPart(
 	if err != nil {
 		return plan, err
 	}
-	if err := state.MissingError(plan); err != nil {
+	if err := ports.MissingError(plan); err != nil {
 		return plan, err
 	}
 	changes := effectiveChanges(plan, prune)

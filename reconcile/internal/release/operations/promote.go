@@ -10,16 +10,11 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/delivery"
-	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/internal/release/refplan"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
-
-// promotionChecker extends [extension.Builds], which has been released and so cannot gain a method.
-type promotionChecker interface {
-	CheckPromotion(ctx context.Context, q extension.Queryer, module string, promotion api.Promotion) error
-}
 
 // promotionDraft is a promotion whose commit the catalogue is looking for in production's ref.
 type promotionDraft struct {
@@ -100,7 +95,7 @@ func (d *deploy) draftPromotion(ctx context.Context, r *runner, module api.Modul
 	if err != nil {
 		return nil, err
 	}
-	if err := r.Context.Builds.(promotionChecker).CheckPromotion(ctx, r.Store, r.Module, promotion); err != nil {
+	if err := ports.BuildsOf(r.Context).CheckPromotion(ctx, r.Store, r.Module, promotion); err != nil {
 		return nil, err
 	}
 	moves, err := d.movesKeptImage(ctx, r, promotion.Manifest)

@@ -1,4 +1,6 @@
-package inventory
+// Package releasetags finds steps down. A step down is a change to a lower release tag than the one that a module runs, in a repository
+// that follows a pattern of tags.
+package releasetags
 
 import (
 	"context"
@@ -6,13 +8,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// A step down is a change to a lower release tag than the one that a module runs, in a repository that follows a pattern of tags.
-
 // hasReleaseTags reports whether the catalogue is new enough to follow patterns.
-func hasReleaseTags(ctx context.Context, q Queryer) (exists bool, _ error) {
+func hasReleaseTags(ctx context.Context, q extension.Queryer) (exists bool, _ error) {
 	err := q.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
   WHERE (n.nspname, c.relname) = ('catalogue', 'release_tags') AND has_table_privilege(c.oid, 'SELECT'))`).Scan(&exists)
@@ -23,7 +24,7 @@ SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamesp
 }
 
 // DescribeStepDown returns a text such as "v1.10.1 to v1.10.0" if going from one source to the other is a step down, or else "".
-func DescribeStepDown(ctx context.Context, q Queryer, from, to schema.Source) (text string, _ error) {
+func DescribeStepDown(ctx context.Context, q extension.Queryer, from, to schema.Source) (text string, _ error) {
 	supported, err := hasReleaseTags(ctx, q)
 	if err != nil {
 		return "", err
@@ -45,7 +46,7 @@ WHERE coalesce(parent.url, r.url) = $1 AND r.environment = $2 AND higher.version
 }
 
 // CommitsAboveWatchedTag returns, by module, the commits of the higher tags that its repository has followed before.
-func CommitsAboveWatchedTag(ctx context.Context, q Queryer) (map[string][]string, error) {
+func CommitsAboveWatchedTag(ctx context.Context, q extension.Queryer) (map[string][]string, error) {
 	supported, err := hasReleaseTags(ctx, q)
 	if err != nil {
 		return nil, err

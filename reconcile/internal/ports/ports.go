@@ -1,0 +1,17 @@
+// Package ports defines the services that built-in extensions provide only to each other.
+//
+// An exported name of a public package must work for ever, and so must extension.Ports. The owner therefore implements one of these
+// interfaces with an unexported type, and registers that as the driver mesh/EXTENSION. The user of a port should require its extension.
+package ports
+
+import (
+	"github.com/mesh-control/mesh/reconcile/extension"
+)
+
+func find[T any](c *extension.Context, owner string) T {
+	port, found := extension.DriverOf[T](c.Registry, "mesh/"+owner)
+	if !found {
+		panic("the extension " + owner + " is not registered, or lacks a method of its port")
+	}
+	return port
+}
