@@ -207,10 +207,12 @@ func TestProductLinksNoTestSupport(t *testing.T) {
 	}
 }
 
+const publicPackagesFile = "internal/test/guards/testdata/public-packages.txt"
+
 // Once released, a package that other modules can import must stay compatible. The list is not generated, so that a
 // package becomes public only on purpose.
 func TestPublicPackagesAreListed(t *testing.T) {
-	const file = "internal/test/guards/testdata/public-packages.txt"
+	const file = publicPackagesFile
 	listed := strings.Fields(golden.Read(t, file))
 	var public []string
 	for _, p := range listPackages(t) {
