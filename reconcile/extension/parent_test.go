@@ -27,13 +27,13 @@ func TestParentReachesOnlyTheCalledMethod(t *testing.T) {
 		},
 	})
 	client := parent.Operation{Holder: "restore"}.Client(h.Context().API)
-	if _, err := poke.Do(t.Context(), client, widgetIn{Widget: "direct"}); err != nil {
+	if _, err := poke.Do(t.Context(), client, widgetIn{Tenant: "acme", Widget: "direct"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := relay.Do(t.Context(), client, widgetIn{Widget: "relayed"}); err != nil {
+	if _, err := relay.Do(t.Context(), client, widgetIn{Tenant: "acme", Widget: "relayed"}); err != nil {
 		t.Fatal(err)
 	}
-	if status, body := httpPost(t, startServer(t, h, pool), poke.Path(), "secret", `{"widget": "remote"}`); status != http.StatusOK {
+	if status, body := httpPost(t, startServer(t, h, pool), poke.Path(), "secret", `{"tenant": "acme", "widget": "remote"}`); status != http.StatusOK {
 		t.Fatalf("status = %d, want 200: %s", status, body)
 	}
 	if got, want := seen.String(), "widgets=restore relay=restore widgets= widgets="; got != want {
