@@ -59,7 +59,7 @@ func Extension(points restorepoint.Service) extension.Extension {
 	s := &service{points: points, changed: make(chan struct{}), waits: map[string]bool{}}
 	return extension.Extension{
 		Name:       "operations",
-		Requires:   []string{"releases", "removal", "state", "tenancy"},
+		Requires:   []string{"releases", "removal", "tenancy"},
 		Migrations: extension.Migrations(migrations, "operations"),
 		API:        s.apiMethods,
 		Reconcilers: []extension.Reconciler{
