@@ -37,8 +37,8 @@
 //   - Only the owner writes, alters or locks a table, adds a trigger to it, or calls its SQL functions. Other packages
 //     use a function of the owner that takes their transaction, such as inventory.SetAddress. The controller changes
 //     the catalogue only through its request_* functions.
-//   - A package reads another's table only if tableLayers lists the read and the owner is in a lower layer. Prefer
-//     such a join to one call per row. To read from a higher layer, use extension.Ports; to see queued work,
+//   - A package reads another's table only if it is shared or tableLayers lists the read, and the owner is in a lower layer.
+//     Prefer such a join to one call per row. To read from a higher layer, use extension.Ports; to see queued work,
 //     work.Pending; and to act on every extension's data, a hook of extension.Extension.
 //   - Statements spell out their table names. Only the migration runner, backup and restore compute them.
 //

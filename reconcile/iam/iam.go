@@ -29,6 +29,7 @@ func ExtensionWith(revoker Revoker) extension.Extension {
 	return extension.Extension{
 		Name:       "iam",
 		Migrations: extension.Migrations(migrations, "iam"),
+		Parts:      []extension.Part{port{}.part()},
 		API: func(c *extension.Context) []extension.Method {
 			i.host = c
 			i.store = c.Store

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mesh-control/mesh/internal/project/sopsfile"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -48,16 +46,21 @@ type storedEntry[E any] struct {
 	SecretVersion string // changes with the entry's secret values
 }
 
-// selectEntries returns a reader for a query whose columns are named like the JSON fields of E. An optional column
-// secret_version has [storedEntry.SecretVersion].
-func selectEntries[E any](sql string) func(context.Context, *view) ([]storedEntry[E], error) {
-	return func(ctx context.Context, v *view) ([]storedEntry[E], error) {
-		rows, err := v.Tx.Query(ctx, `WITH entry AS (`+sql+`) SELECT to_jsonb(entry), coalesce(to_jsonb(entry)->>'secret_version', '') FROM entry`)
-		if err != nil {
-			return nil, err
-		}
-		return pgx.CollectRows(rows, pgx.RowToStructByPos[storedEntry[E]])
+// unversioned returns the result of a [managedList.read] for entries that have no secret values.
+func unversioned[E any](entries []E, err error) ([]storedEntry[E], error) {
+	return versioned(entries, make([]string, len(entries)), err)
+}
+
+// versioned returns the result of a [managedList.read] for entries and the versions of their secret values.
+func versioned[E any](entries []E, versions []string, err error) ([]storedEntry[E], error) {
+	if err != nil {
+		return nil, err
 	}
+	stored := make([]storedEntry[E], len(entries))
+	for i, entry := range entries {
+		stored[i] = storedEntry[E]{entry, versions[i]}
+	}
+	return stored, nil
 }
 
 func fieldsExcept[E any](omit ...string) func(E) map[string]string {

@@ -7,13 +7,17 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/network/streams"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
 )
 
 var moduleGrants = managedList[schema.MeshGrant]{
 	kind: "grant", readAction: api.ModuleGrantList.Action, name: schema.MeshGrant.ID,
-	field:  func(d *document) *[]schema.MeshGrant { return &d.Grants },
-	read:   selectEntries[schema.MeshGrant](`SELECT module, name AS "grant" FROM mesh.module_grants`),
+	field: func(d *document) *[]schema.MeshGrant { return &d.Grants },
+	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshGrant], error) {
+		return unversioned(ports.InventoryOf(v.Context).ModuleGrants(ctx, v.Tx))
+	},
 	module: func(e schema.MeshGrant) string { return e.Module },
 	put: func(ctx context.Context, w *writer, e schema.MeshGrant, _ *schema.MeshGrant) error {
 		return call(ctx, w, api.ModuleGrantChange, api.ModuleGrantIn{Module: e.Module, Grant: []string{e.Grant}})
@@ -27,9 +31,8 @@ var sshAccess = managedList[string]{
 	kind: "ssh-access", readAction: api.NodeList.Action,
 	field: func(d *document) *[]string { return &d.SSHAccess },
 	name:  func(node string) string { return node },
-	read: func(ctx context.Context, v *view) (nodes []storedEntry[string], err error) {
-		err = v.Tx.QueryRow(ctx, `SELECT jsonb_agg(jsonb_build_object('Entry', node)) FROM mesh.node_ssh_access`).Scan(&nodes)
-		return nodes, err
+	read: func(ctx context.Context, v *view) ([]storedEntry[string], error) {
+		return unversioned(streams.SSHNodes(ctx, v.Tx))
 	},
 	put: func(ctx context.Context, w *writer, node string, _ *string) error {
 		return call(ctx, w, api.NodeSSHAccess, api.NodeSSHAccessIn{Node: node, Enabled: true})
@@ -41,8 +44,10 @@ var sshAccess = managedList[string]{
 
 var roles = managedList[schema.MeshRole]{
 	kind: "role", readAction: api.RoleList.Action, name: schema.MeshRole.ID,
-	field:    func(d *document) *[]schema.MeshRole { return &d.Roles },
-	read:     selectEntries[schema.MeshRole](`SELECT name, summary, actions FROM mesh.roles`),
+	field: func(d *document) *[]schema.MeshRole { return &d.Roles },
+	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshRole], error) {
+		return unversioned(ports.IAMOf(v.Context).Roles(ctx, v.Tx))
+	},
 	compared: fieldsExcept[schema.MeshRole]("name"),
 	put: func(ctx context.Context, w *writer, e schema.MeshRole, _ *schema.MeshRole) error {
 		return call(ctx, w, api.RolePut, api.Role{Name: e.Name, Summary: e.Summary, Actions: e.Actions})
@@ -55,7 +60,9 @@ var roles = managedList[schema.MeshRole]{
 var groups = managedList[schema.MeshGroup]{
 	kind: "group", readAction: api.GroupList.Action, name: schema.MeshGroup.ID,
 	field: func(d *document) *[]schema.MeshGroup { return &d.Groups },
-	read:  selectEntries[schema.MeshGroup](`SELECT group_name AS "group", role, scope AS "on" FROM mesh.group_grants`),
+	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshGroup], error) {
+		return unversioned(ports.IAMOf(v.Context).GroupRoles(ctx, v.Tx))
+	},
 	put: func(ctx context.Context, w *writer, e schema.MeshGroup, _ *schema.MeshGroup) error {
 		return call(ctx, w, api.GroupGrant, api.GroupMapping{Group: e.Group, Grant: api.Grant{Role: e.Role, Scope: e.On}})
 	},
@@ -66,13 +73,12 @@ var groups = managedList[schema.MeshGroup]{
 	protected: func(v *view, e schema.MeshGroup) bool { return slices.Contains(v.callerGroups, e.Group) },
 }
 
-// operators omits the installer's operator, which has permissions without a role, and the members of groups.
 var operators = managedList[schema.MeshOperator]{
 	kind: "operator", readAction: api.OperatorList.Action, name: schema.MeshOperator.ID,
 	field: func(d *document) *[]schema.MeshOperator { return &d.Operators },
-	read: selectEntries[schema.MeshOperator](`
-SELECT name, ARRAY(SELECT jsonb_build_object('role', role, 'on', scope) FROM mesh.grants WHERE operator = name ORDER BY role, scope) AS roles
-FROM mesh.operators WHERE actions = '{}' AND name NOT IN (SELECT operator FROM mesh.group_members)`),
+	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshOperator], error) {
+		return unversioned(ports.IAMOf(v.Context).Operators(ctx, v.Tx))
+	},
 	compared: func(e schema.MeshOperator) map[string]string {
 		return map[string]string{"roles": fmt.Sprintf("%q", grantsOf(e))}
 	},

@@ -6,13 +6,17 @@ import (
 	"maps"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
 )
 
 var pathRules = managedList[schema.MeshPath]{
 	kind: "path", readAction: api.VolumeList.Action, name: schema.MeshPath.ID,
-	field:    func(d *document) *[]schema.MeshPath { return &d.Paths },
-	read:     selectEntries[schema.MeshPath](`SELECT module, container, path, keep FROM mesh.path_rules`),
+	field: func(d *document) *[]schema.MeshPath { return &d.Paths },
+	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshPath], error) {
+		return unversioned(ports.InventoryOf(v.Context).PathRules(ctx, v.Tx))
+	},
 	module:   func(e schema.MeshPath) string { return e.Module },
 	compared: fieldsExcept[schema.MeshPath]("module", "container", "path"),
 	obstacle: func(_ *view, _ schema.MeshPath, previous *schema.MeshPath) string {
@@ -58,13 +62,14 @@ var backupPolicy = managedList[schema.MeshBackup]{
 }
 
 func readBackupPolicy(ctx context.Context, v *view) ([]storedEntry[schema.MeshBackup], error) {
-	var p api.BackupPolicy
-	err := v.Tx.QueryRow(ctx, `
-SELECT coalesce((SELECT policy FROM mesh.backup_settings), jsonb_build_object('exclude', ARRAY(SELECT pattern FROM mesh.backup_exemptions)))`).Scan(&p)
+	p, _, err := appbackup.ReadPolicy(ctx, v.Tx)
+	if err != nil {
+		return nil, err
+	}
 	return []storedEntry[schema.MeshBackup]{{Entry: schema.MeshBackup{
 		Schedule: p.Schedule, TimeZone: p.TimeZone, Exclude: sortedSet(p.Exclude), PauseSeconds: p.PauseSeconds,
 		KeepLast: p.Keep.Last, KeepHours: p.KeepHours, KeepDaily: p.Keep.Daily, KeepWeekly: p.Keep.Weekly, KeepMonthly: p.Keep.Monthly,
-	}}}, err
+	}}}, nil
 }
 
 func putBackupPolicy(ctx context.Context, w *writer, e schema.MeshBackup, _ *schema.MeshBackup) error {

@@ -7,13 +7,16 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
 )
 
 var trustRules = managedList[schema.MeshTrust]{
 	kind: "trust", readAction: api.RegistrySigners.Action, name: schema.MeshTrust.ID,
 	field: func(d *document) *[]schema.MeshTrust { return &d.Trust },
-	read:  selectEntries[schema.MeshTrust](`SELECT prefix, array_agg(public_key ORDER BY fingerprint) AS keys FROM mesh.image_signers GROUP BY prefix`),
+	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshTrust], error) {
+		return unversioned(ports.BuildsOf(v.Context).TrustRules(ctx, v.Tx))
+	},
 	compared: func(e schema.MeshTrust) map[string]string {
 		return map[string]string{"keys": strings.Join(keyFingerprints(e), " ")}
 	},
@@ -50,8 +53,10 @@ func putTrustRule(ctx context.Context, w *writer, e schema.MeshTrust, previous *
 
 var mirrors = managedList[schema.MeshMirror]{
 	kind: "mirror", readAction: api.RegistryHosts.Action, name: schema.MeshMirror.ID,
-	field:    func(d *document) *[]schema.MeshMirror { return &d.Mirrors },
-	read:     selectEntries[schema.MeshMirror](`SELECT host, mirror FROM mesh.registry_mirrors`),
+	field: func(d *document) *[]schema.MeshMirror { return &d.Mirrors },
+	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshMirror], error) {
+		return unversioned(ports.BuildsOf(v.Context).Mirrors(ctx, v.Tx))
+	},
 	compared: fieldsExcept[schema.MeshMirror]("host"),
 	put: func(ctx context.Context, w *writer, e schema.MeshMirror, _ *schema.MeshMirror) error {
 		return call(ctx, w, api.RegistryMirror, api.RegistryMirrorIn(e))

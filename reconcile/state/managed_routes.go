@@ -6,14 +6,14 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/network/routeconditions"
 	"github.com/mesh-control/mesh/schema"
 )
 
 var addressLists = managedList[schema.MeshAddressList]{
 	kind: "allowed-addresses", readAction: api.RouteList.Action, name: schema.MeshAddressList.ID,
 	field: func(d *document) *[]schema.MeshAddressList { return &d.AllowedAddresses },
-	read: selectEntries[schema.MeshAddressList](`
-SELECT target, previews, host, path, spec->'from' AS "from" FROM mesh.route_conditions WHERE kind = 'from' AND NOT removed`),
+	read:  readAddressLists,
 	compared: func(e schema.MeshAddressList) map[string]string {
 		return map[string]string{"from": summariseRanges(e.From)}
 	},
@@ -29,9 +29,8 @@ SELECT target, previews, host, path, spec->'from' AS "from" FROM mesh.route_cond
 
 var forwardAuths = managedList[schema.MeshForwardAuth]{
 	kind: "forward-auth", readAction: api.RouteList.Action, name: schema.MeshForwardAuth.ID,
-	field: func(d *document) *[]schema.MeshForwardAuth { return &d.ForwardAuth },
-	read: selectEntries[schema.MeshForwardAuth](`
-SELECT target, previews, host, path, spec->'auth' AS auth FROM mesh.route_conditions WHERE kind = 'auth' AND NOT removed`),
+	field:    func(d *document) *[]schema.MeshForwardAuth { return &d.ForwardAuth },
+	read:     readForwardAuths,
 	compared: func(e schema.MeshForwardAuth) map[string]string { return flatten(e.Auth) },
 	module:   func(e schema.MeshForwardAuth) string { return selectedModule(routesOfAuth(e)) },
 	put: func(ctx context.Context, w *writer, e schema.MeshForwardAuth, _ *schema.MeshForwardAuth) error {
@@ -41,6 +40,34 @@ SELECT target, previews, host, path, spec->'auth' AS auth FROM mesh.route_condit
 	remove: func(ctx context.Context, w *writer, e schema.MeshForwardAuth) error {
 		return changeProtection(ctx, w, api.RouteRemoveConditions, api.RouteConditionsRef{RouteSelector: routesOfAuth(e), Auth: true})
 	},
+}
+
+func readAddressLists(ctx context.Context, v *view) ([]storedEntry[schema.MeshAddressList], error) {
+	conditions, err := routeconditions.List(ctx, v.Tx)
+	if err != nil {
+		return nil, err
+	}
+	var lists []schema.MeshAddressList
+	for _, c := range conditions {
+		if !c.Removed && c.From != nil {
+			lists = append(lists, schema.MeshAddressList{Target: c.Target, Previews: c.Previews, Host: c.Host, Path: c.Path, From: c.From})
+		}
+	}
+	return unversioned(lists, nil)
+}
+
+func readForwardAuths(ctx context.Context, v *view) ([]storedEntry[schema.MeshForwardAuth], error) {
+	conditions, err := routeconditions.List(ctx, v.Tx)
+	if err != nil {
+		return nil, err
+	}
+	var auths []schema.MeshForwardAuth
+	for _, c := range conditions {
+		if !c.Removed && c.Auth != nil {
+			auths = append(auths, schema.MeshForwardAuth{Target: c.Target, Previews: c.Previews, Host: c.Host, Path: c.Path, Auth: schema.MeshAuth(*c.Auth)})
+		}
+	}
+	return unversioned(auths, nil)
 }
 
 func routesOfList(e schema.MeshAddressList) api.RouteSelector {

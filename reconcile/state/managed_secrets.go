@@ -5,6 +5,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -91,10 +92,7 @@ var givenSecrets = managedList[schema.MeshSecret]{
 
 // readGivenSecrets omits the credentials that Mesh has issued to its own modules.
 func readGivenSecrets(ctx context.Context, v *view) (given []storedEntry[schema.MeshSecret], _ error) {
-	all, err := selectEntries[schema.MeshSecret](`
-SELECT module, name, node, false AS previews, extract(epoch FROM made_at) AS secret_version FROM mesh.secrets WHERE origin = 'given'
-UNION ALL SELECT split_part(module, ' ', 1), name, '', module LIKE '% previews', extract(epoch FROM max(made_at))
-FROM mesh.shared_secrets WHERE origin = 'given' GROUP BY module, name`)(ctx, v)
+	all, err := versioned(ports.SecretsOf(v.Context).GivenSecrets(ctx, v.Tx))
 	if err != nil {
 		return nil, err
 	}
@@ -113,8 +111,9 @@ FROM mesh.shared_secrets WHERE origin = 'given' GROUP BY module, name`)(ctx, v)
 var passwords = managedList[schema.MeshPassword]{
 	kind: "password", readAction: api.RouteList.Action, name: schema.MeshPassword.ID,
 	field: func(d *document) *[]schema.MeshPassword { return &d.Passwords },
-	read: selectEntries[schema.MeshPassword](`
-SELECT target, previews, host, path, username AS "user", salt AS secret_version FROM mesh.operator_passwords WHERE NOT removed`),
+	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshPassword], error) {
+		return versioned(ports.InventoryOf(v.Context).Passwords(ctx, v.Tx))
+	},
 	compared:   func(e schema.MeshPassword) map[string]string { return map[string]string{"user": e.User} },
 	references: func(e *schema.MeshPassword) []*string { return []*string{&e.From} },
 	module:     func(e schema.MeshPassword) string { return selectedModule(selectRoutes(e)) },

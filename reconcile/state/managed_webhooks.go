@@ -4,15 +4,16 @@ import (
 	"context"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
 )
 
 var webhooks = managedList[schema.MeshWebhook]{
 	kind: "webhook", readAction: api.WebhookList.Action, name: schema.MeshWebhook.ID,
 	field: func(d *document) *[]schema.MeshWebhook { return &d.Webhooks },
-	read: selectEntries[schema.MeshWebhook](`
-SELECT id AS name, format, types, options->'user' AS "user", options->'from' AS sender, options->'to' AS "to", options->'repository' AS repository,
-  extract(epoch FROM created) AS secret_version FROM mesh.webhooks`),
+	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshWebhook], error) {
+		return versioned(ports.EventsOf(v.Context).Webhooks(ctx, v.Tx))
+	},
 	compared:   fieldsExcept[schema.MeshWebhook]("name", "url-from", "token-from", "secret-from"),
 	references: func(e *schema.MeshWebhook) []*string { return []*string{&e.URLFrom, &e.TokenFrom, &e.SecretFrom} },
 	obstacle: func(_ *view, e schema.MeshWebhook, _ *schema.MeshWebhook) string {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -42,11 +44,14 @@ func readView(ctx context.Context, c *extension.MethodContext) (*view, error) {
 	if v.applied, err = readAppliedState(ctx, c.Tx); err != nil {
 		return nil, err
 	}
-	err = c.Tx.QueryRow(ctx, `
-SELECT (SELECT jsonb_object_agg(module, true) FROM mesh.manifests), EXISTS (SELECT FROM mesh.backup_settings),
-  (SELECT groups FROM mesh.group_members WHERE operator = $1)`, c.Caller.Name).Scan(&v.built, &v.hasBackupTarget, &v.callerGroups)
-	if err != nil {
-		return nil, fmt.Errorf("look up the built modules, the backup target and the caller's groups: %w", err)
+	if err := c.Tx.QueryRow(ctx, `SELECT jsonb_object_agg(module, true) FROM mesh.manifests`).Scan(&v.built); err != nil {
+		return nil, fmt.Errorf("list the built modules: %w", err)
+	}
+	if _, v.hasBackupTarget, err = appbackup.ReadPolicy(ctx, c.Tx); err != nil {
+		return nil, err
+	}
+	if v.callerGroups, err = ports.IAMOf(c.Context).GroupsOf(ctx, c.Tx, c.Caller.Name); err != nil {
+		return nil, err
 	}
 	v.mayApply, err = v.allows(ctx, api.StateApply.Action, "")
 	return v, err

@@ -13,7 +13,13 @@ import (
 // table names, separated by spaces.
 type tableLayer struct{ pkg, reads string }
 
-// tableLayers restricts access to database tables. Each entry names a package and the tables that it may read
+// sharedTables describe the mesh itself. Every package may read them, unless tableLayers has it before their owner.
+var sharedTables = []string{
+	"catalogue.repositories", "catalogue.sources",
+	"mesh.assignments", "mesh.declarations", "mesh.manifest_documents", "mesh.manifests", "mesh.nodes", "mesh.reports",
+}
+
+// tableLayers restricts access to database tables. Each entry names a package and the other tables that it may read
 // but does not own. The owners of those tables must appear earlier in the list. See
 // docs/development/packages.md#table-ownership.
 var tableLayers = []tableLayer{
@@ -28,41 +34,32 @@ var tableLayers = []tableLayer{
 	{"reconcile/internal/access/loadedplugins", ""},
 	{"reconcile/tenancy", ""},
 	{"reconcile/internal/data/moduledata", ""},
-	{"reconcile/internal/network/routeconditions", "catalogue.repositories catalogue.sources"},
-	{"reconcile/inventory", "route_conditions vacated_nodes catalogue.repositories catalogue.sources"},
-	{"reconcile/internal/release/releasetags", "catalogue.release_tags catalogue.repositories catalogue.sources"},
-	{"reconcile/nodes", "nodes"},
-	{"reconcile/secrets", "assignments current_configs databases nodes"},
-	{"reconcile/capacity", "assignments cordoned_nodes manifest_documents manifests mesh_tenant_states node_health nodes reports"},
-	{"reconcile/builds", `assignments manifests nodes refused_messages catalogue.commits catalogue.generated_files catalogue.hooks catalogue.instances catalogue.mesh_files
-		catalogue.git_servers catalogue.recipients catalogue.repositories catalogue.sealed catalogue.secrets catalogue.snapshots
-		catalogue.snapshot_versions catalogue.sources`},
-	{"reconcile/delivery", "assignments cordoned_nodes manifest_documents manifests nodes placed_manifests reports restores"},
-	{"reconcile/dispatch", "declarations nodes reports"},
-	{"reconcile/internal/machines/sandboxes", "allocations assignments commands cordoned_nodes declarations manifests nodes reports reservations stopped_modules"},
-	{"reconcile/internal/network/streams", "declarations nodes"},
-	{"reconcile/internal/network/routing", "assignments declarations default_domain exposed_services nodes operator_passwords reports route_passwords routes vacated_nodes"},
-	{"reconcile/internal/release/jobs", "commands cordoned_nodes declarations node_state nodes reports"},
-	{"reconcile/internal/machines/baremetal", "assignments commands mesh_tenant_states nodes reports"},
-	{"reconcile/registries", "nodes registries"},
-	{"reconcile/internal/release/releases", "assignments declarations manifest_documents nodes"},
-	{"reconcile/backup", "assignments declarations drained_assignments manifest_documents manifests reservations standing_declarations"},
-	{"reconcile/internal/release/removal", "declarations nodes"},
-	{"reconcile/internal/data/appbackup/survey", "declarations nodes"},
-	{"reconcile/internal/data/appbackup/recovery", "nodes releases"},
-	{"reconcile/internal/data/appbackup", "commands data_generations declarations module_holds node_health nodes releases stopped_modules"},
-	{"reconcile/state", `backup_exemptions backup_settings grants group_grants group_members image_signers manifests module_grants node_ssh_access nodes
-		operator_passwords operators path_rules registry_mirrors roles route_conditions secrets shared_secrets webhooks catalogue.repositories catalogue.sources`},
+	{"reconcile/internal/network/routeconditions", ""},
+	{"reconcile/inventory", "route_conditions vacated_nodes"},
+	{"reconcile/internal/release/releasetags", "catalogue.release_tags"},
+	{"reconcile/nodes", ""},
+	{"reconcile/secrets", "current_configs databases"},
+	{"reconcile/capacity", "cordoned_nodes mesh_tenant_states node_health"},
+	{"reconcile/builds", `refused_messages catalogue.commits catalogue.generated_files catalogue.hooks catalogue.instances catalogue.mesh_files
+		catalogue.git_servers catalogue.recipients catalogue.sealed catalogue.secrets catalogue.snapshots catalogue.snapshot_versions`},
+	{"reconcile/delivery", "cordoned_nodes placed_manifests restores"},
+	{"reconcile/dispatch", ""},
+	{"reconcile/internal/machines/sandboxes", "allocations commands cordoned_nodes reservations stopped_modules"},
+	{"reconcile/internal/network/routing", "default_domain exposed_services operator_passwords route_passwords routes vacated_nodes"},
+	{"reconcile/internal/release/jobs", "commands cordoned_nodes node_state"},
+	{"reconcile/internal/machines/baremetal", "commands mesh_tenant_states"},
+	{"reconcile/registries", "registries"},
+	{"reconcile/internal/release/releases", ""},
+	{"reconcile/backup", "drained_assignments reservations standing_declarations"},
+	{"reconcile/internal/data/appbackup/recovery", "releases"},
+	{"reconcile/internal/data/appbackup", "commands data_generations module_holds node_health releases stopped_modules"},
 	{"reconcile/quorum", "audit_records operators"},
-	{"reconcile/internal/access/departure", `audit_records build_secrets configs current_configs databases grants group_grants group_members invitations operators
-		operator_passwords recovery_key registry_logins signin_passwords webhooks catalogue.repositories catalogue.secrets`},
-	{"reconcile/internal/access/keychange", "nodes"},
+	{"reconcile/internal/access/departure", "audit_records operators"},
 	{"reconcile/internal/release/refplan", "catalogue.ref_reads"},
-	{"reconcile/internal/observe/status", "assignments backup_lists declarations nodes reports"},
-	{"reconcile/internal/release/operations", "assignments backup_runs commands declarations manifest_documents releases catalogue.changes catalogue.ref_reads catalogue.repositories"},
-	{"reconcile/internal/release/environments", "assignments manifests suspended_modules catalogue.repositories catalogue.sources"},
-	{"reconcile/internal/observe/monitoring", "assignments declarations manifests nodes reports reservations"},
-	{"reconcile", "declarations"},
+	{"reconcile/internal/observe/status", "backup_lists"},
+	{"reconcile/internal/release/operations", "backup_runs commands releases catalogue.changes catalogue.ref_reads"},
+	{"reconcile/internal/release/environments", "suspended_modules"},
+	{"reconcile/internal/observe/monitoring", "reservations"},
 	{"reconcile/reconciletest", "work"},
 	{"reconcile/simulator", "work"},
 	{"bench/queue", "work"},
@@ -95,7 +92,7 @@ var tableExceptions = map[string]string{
 // exception with its reason.
 func TestTableOwnership(t *testing.T) {
 	t.Parallel()
-	violations := tableOwnershipViolations(readSQL(t, os.DirFS(".")), tableLayers)
+	violations := tableOwnershipViolations(readSQL(t, os.DirFS(".")), tableLayers, sharedTables)
 	for _, violation := range violations {
 		// The fixture of a large mesh names the tables that it fills, which the scanner takes for reads.
 		if tableExceptions[violation] == "" && !strings.HasPrefix(violation, "reconcile/reconciletest/seed.go reads ") {
@@ -127,16 +124,21 @@ func TestTableLayersFollowImports(t *testing.T) {
 // table.
 type tableOwnershipCheck struct {
 	layers     []tableLayer
+	shared     []string
 	owners     map[string]string  // maps each schema-qualified table, view or function to the package that creates it
 	readsUsed  map[[2]string]bool // keys are the {package, table} pairs allowed to read; true once such a query is found
 	violations []string
 }
 
-func tableOwnershipViolations(texts []sqlText, layers []tableLayer) []string {
-	c := &tableOwnershipCheck{layers: layers, owners: findOwningPackageByTable(texts), readsUsed: map[[2]string]bool{}}
+func tableOwnershipViolations(texts []sqlText, layers []tableLayer, shared []string) []string {
+	c := &tableOwnershipCheck{layers: layers, shared: shared, owners: findOwningPackageByTable(texts), readsUsed: map[[2]string]bool{}}
 	for _, l := range layers {
 		for table := range strings.FieldsSeq(l.reads) {
-			c.readsUsed[[2]string{l.pkg, sqlText{}.qualifyWithSchema(table)}] = false
+			table = sqlText{}.qualifyWithSchema(table)
+			c.readsUsed[[2]string{l.pkg, table}] = false
+			if slices.Contains(shared, table) {
+				c.addViolation("%s need not declare the shared table %s", l.pkg, table)
+			}
 		}
 	}
 	for _, s := range texts {
@@ -199,7 +201,7 @@ func (c *tableOwnershipCheck) checkRead(s sqlText, table string) {
 	switch {
 	case reader >= 0 && (owner < 0 || owner > reader):
 		c.addViolation("%s reads %s upwards", s.file, table)
-	case !declared:
+	case !declared && !slices.Contains(c.shared, table):
 		c.addViolation("%s reads %s without declaring it", s.file, table)
 	}
 }
@@ -210,6 +212,7 @@ func TestOwnershipCheckFindsViolations(t *testing.T) {
 		"": {
 			`q("UPDATE mesh.own SET a = 1 FROM mesh.nodes")`,
 			`q("SELECT FROM mesh.nodes FOR UPDATE OF nodes")`,
+			`q("SELECT FROM mesh.common")`,
 			`q("INSERT INTO own VALUES (1) ON CONFLICT DO UPDATE SET a = 1")`,
 			`fmt.Errorf("update nodes from %s", name) // DELETE FROM mesh.nodes`,
 			`-- DELETE FROM nodes`,
@@ -235,6 +238,7 @@ func TestOwnershipCheckFindsViolations(t *testing.T) {
 			`tx.CopyFrom(ctx, table, columns, rows)`,
 			`DO $$ BEGIN EXECUTE format('DELETE FROM %I', name); END $$`,
 		},
+		"writes mesh.common":                      {`q("DELETE FROM mesh.common")`},
 		"calls mesh.wipe":                         {`q("SELECT mesh.wipe()")`},
 		"reads mesh.reports without declaring it": {`q("SELECT FROM own o, mesh.reports")`, `CREATE VIEW v AS SELECT FROM reports`},
 		"reads mesh.builds upwards":               {`q("SELECT to_regclass('mesh.builds')")`, `q("SELECT FROM own JOIN builds ON true")`},
@@ -257,11 +261,11 @@ func tableViolationsInSnippet(t *testing.T, source string) string {
 		file, source = "mid/mid.go", "package mid\nfunc f() {\n"+source+"\n}"
 	}
 	texts := readSQL(t, fstest.MapFS{
-		"low/migrations/0001.sql": {Data: []byte("CREATE TABLE nodes (); CREATE TABLE mesh.reports (); CREATE FUNCTION wipe()")},
+		"low/migrations/0001.sql": {Data: []byte("CREATE TABLE nodes (); CREATE TABLE mesh.reports (); CREATE TABLE common (); CREATE FUNCTION wipe()")},
 		"mid/migrations/0001.sql": {Data: []byte("CREATE TABLE own (node text REFERENCES nodes)")},
 		"top/migrations/0001.sql": {Data: []byte("CREATE TABLE IF NOT EXISTS builds ()")},
 		file:                      {Data: []byte(source)},
 	})
-	violations := tableOwnershipViolations(texts, []tableLayer{{"low", ""}, {"mid", "nodes"}, {"top", ""}})
+	violations := tableOwnershipViolations(texts, []tableLayer{{"low", ""}, {"mid", "nodes"}, {"top", ""}}, []string{"mesh.common", "mesh.builds"})
 	return strings.TrimPrefix(strings.Join(violations, "; "), file+" ")
 }

@@ -2,6 +2,7 @@ package ports
 
 import (
 	"context"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -25,7 +26,25 @@ type Builds interface {
 	Promoted(ctx context.Context, q extension.Queryer) (map[string]string, error)
 	// RehearseRenames holds a predicted first build back, as recording the real one would if its commit removes modules that have data.
 	RehearseRenames(ctx context.Context, tx pgx.Tx, next schema.Manifest, removed []string) error
+	// TrustRules returns the keys that must have signed images.
+	TrustRules(ctx context.Context, q extension.Queryer) ([]schema.MeshTrust, error)
+	// Mirrors returns the mirrors of registries.
+	Mirrors(ctx context.Context, q extension.Queryer) ([]schema.MeshMirror, error)
+	// RegistryUsers returns the user of each stored login, by registry.
+	RegistryUsers(ctx context.Context, q extension.Queryer) (map[string]string, error)
+	// BuildSecretsSetBy returns the sorted names of the build secrets that the operator has set.
+	BuildSecretsSetBy(ctx context.Context, q extension.Queryer, operator string) ([]string, error)
+	// RepositorySecrets describes the repositories' credentials and webhook secrets. It fails until a catalogue has started.
+	RepositorySecrets(ctx context.Context, q extension.Queryer) ([]RepositorySecret, error)
 }
 
 // BuildsOf returns the port of the builds extension.
 func BuildsOf(c *extension.Context) Builds { return find[Builds](c, "builds") }
+
+// RepositorySecret describes a secret without its value.
+type RepositorySecret struct {
+	URL     string    `json:"url"`
+	Purpose string    `json:"purpose"`
+	Kind    string    `json:"kind"`
+	Given   time.Time `json:"given"`
+}

@@ -69,11 +69,14 @@ func listLeftovers(ctx context.Context, c *extension.MethodContext, in api.Opera
 		if s.inCatalogue && catalogue.State == api.CatalogueAbsent {
 			continue
 		}
-		found, err := s.run(ctx, c.Tx, in.Name)
+		found, err := s.find(finder{c, in.Name}, ctx)
 		if err != nil {
 			return out, fmt.Errorf("list the leftovers of kind %s: %w", s.kind, err)
 		}
-		out.Leftovers = append(out.Leftovers, found...)
+		for _, m := range found {
+			message, fix := s.describe(m)
+			out.Leftovers = append(out.Leftovers, api.Leftover{Kind: s.kind, Name: m.Name, Message: message, Fix: fix})
+		}
 	}
 	snapshots, err := builds.UndeployedSnapshots(ctx, c, in.Name)
 	if err != nil {

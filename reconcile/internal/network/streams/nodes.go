@@ -100,3 +100,12 @@ func (t *Streams) connectToNode(ctx context.Context, c *extension.MethodContext,
 	}
 	return api.None{}, s.publishEvent(ctx, c.Events, c.Tx, "node.ssh", nil)
 }
+
+// SSHNodes returns the nodes that allow mesh ssh.
+func SSHNodes(ctx context.Context, q extension.Queryer) (nodes []string, _ error) {
+	err := q.QueryRow(ctx, `SELECT array_agg(node) FROM mesh.node_ssh_access`).Scan(&nodes)
+	if err != nil {
+		return nil, fmt.Errorf("list the nodes that allow SSH: %w", err)
+	}
+	return nodes, nil
+}
