@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/builder/lines"
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
 )
 
 // process is one command of a locally installed toolchain. It runs in its own process group, and is killed
@@ -66,8 +66,7 @@ func (p process) run(ctx context.Context, log func(string)) error {
 	runtime.LockOSThread()
 	err := cmd.Start()
 	if err == nil {
-		// Make the OOM killer choose this process before the machine's other workloads.
-		_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("1000"), 0)
+		pressure.KillFirst(cmd.Process.Pid)
 		err = cmd.Wait()
 	}
 	runtime.UnlockOSThread()

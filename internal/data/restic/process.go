@@ -32,11 +32,6 @@ func (r Repository) command(ctx context.Context, program string, args []string) 
 	return cmd
 }
 
-// raiseOOMScore makes Linux kill restic before any application, because its work can be repeated.
-func raiseOOMScore(pid int) {
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", pid), []byte("1000"), 0) // other systems lack the file
-}
-
 // interruptIfStalled watches a process until ctx is done. It does nothing on a system that does not count a process's I/O.
 func interruptIfStalled(ctx context.Context, pid int, interrupt context.CancelCauseFunc) {
 	const pollsPerTimeout = 15

@@ -12,6 +12,8 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/protocol/pressure"
 )
 
 // Causes of failure that have their own remedy.
@@ -164,7 +166,7 @@ func (r Repository) run(ctx context.Context, c call) error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start restic: %w", cmp.Or(context.Cause(ctx), err))
 	}
-	raiseOOMScore(cmd.Process.Pid)
+	pressure.KillFirst(cmd.Process.Pid)
 	if !c.mayIdle {
 		go interruptIfStalled(ctx, cmd.Process.Pid, interrupt)
 	}

@@ -4,7 +4,9 @@ package pressure
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -17,6 +19,11 @@ const (
 	BuildOOMScore       = 1000
 	ApplicationOOMScore = 750
 )
+
+// KillFirst makes Linux kill a process before any application, as it does a build. It is for work that can be repeated.
+func KillFirst(pid int) {
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", pid), []byte(strconv.Itoa(BuildOOMScore)), 0) // other systems lack the file
+}
 
 // InventoryKey is the key of a [Status] in a report's inventory. Older hosts do not report it.
 const InventoryKey = "pressure"

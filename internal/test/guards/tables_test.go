@@ -57,7 +57,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/internal/access/departure", "audit_records operators"},
 	{"reconcile/internal/release/refplan", "catalogue.ref_reads"},
 	{"reconcile/internal/observe/status", "backup_lists"},
-	{"reconcile/internal/release/operations", "backup_runs commands releases catalogue.changes catalogue.ref_reads"},
+	{"reconcile/internal/release/operations", "backup_runs commands releases catalogue.changes"},
 	{"reconcile/internal/release/environments", "suspended_modules"},
 	{"reconcile/internal/observe/monitoring", "reservations"},
 	{"reconcile/reconciletest", "work"},

@@ -3,7 +3,6 @@ package operations
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path"
@@ -19,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/internal/release/refplan"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -160,20 +160,16 @@ func oldCatalogueError(r commitRun) error {
 }
 
 func (c *commitReader) awaitEarlier(ctx context.Context, r commitRun) error {
-	body, err := readResult(ctx, r.Store, c.ReadID)
+	result, err := refplan.ReadResult(ctx, r.Store, c.ReadID)
 	if err != nil {
 		return err
 	}
-	if body == nil && r.Clock.Now().Sub(c.Requested) > firstReadTimeout {
+	if result == nil && r.Clock.Now().Sub(c.Requested) > firstReadTimeout {
 		return unreadError(r, "the catalogue has not answered", "mesh doctor")
 	}
-	if body == nil {
+	if result == nil {
 		wakeWhenRead(ctx, r.runner, c.ReadID)
 		return r.wait("waiting for the catalogue to read the commit")
-	}
-	var result refread.Result
-	if err := json.Unmarshal(body, &result); err != nil {
-		return fmt.Errorf("decode the catalogue's result for commit %s: %w", r.Request.Commit, err)
 	}
 	switch {
 	case result.Error != "":
@@ -186,7 +182,7 @@ func (c *commitReader) awaitEarlier(ctx context.Context, r commitRun) error {
 			Message: "commit " + api.Short(r.Request.Commit) + " is not in the recent history of the watched ref; nothing was deployed",
 		}
 	}
-	if err := c.takeEarlier(ctx, r, result); err != nil {
+	if err := c.takeEarlier(ctx, r, *result); err != nil {
 		return err
 	}
 	return c.fingerprint(ports.StateOf(r.Context))

@@ -62,14 +62,23 @@ func StartRead(ctx context.Context, q extension.Queryer, url, ref string, direct
 	return read, nil
 }
 
-// Result returns nil until the catalogue has read the ref.
-func (r Read) Result(ctx context.Context, q extension.Queryer) (result *refread.Result, _ error) {
+// ReadResult returns nil until the catalogue has answered the request with that ID. The result may have an error.
+func ReadResult(ctx context.Context, q extension.Queryer, id string) (result *refread.Result, _ error) {
 	var body []byte
-	if err := q.QueryRow(ctx, `SELECT coalesce((SELECT result FROM catalogue.ref_reads WHERE id = $1), 'null')`, r.ID).Scan(&body); err != nil {
+	if err := q.QueryRow(ctx, `SELECT coalesce((SELECT result FROM catalogue.ref_reads WHERE id = $1), 'null')`, id).Scan(&body); err != nil {
 		return nil, fmt.Errorf("wait for the catalogue to read the ref: %w", err)
 	}
 	if err := json.Unmarshal(body, &result); err != nil {
-		return nil, fmt.Errorf("decode the catalogue's result for %s: %w", r.Ref, err)
+		return nil, fmt.Errorf("decode the catalogue's result for read %s: %w", id, err)
+	}
+	return result, nil
+}
+
+// Result returns nil until the catalogue has read the ref.
+func (r Read) Result(ctx context.Context, q extension.Queryer) (*refread.Result, error) {
+	result, err := ReadResult(ctx, q, r.ID)
+	if err != nil {
+		return nil, err
 	}
 	if result != nil && result.Error != "" {
 		return nil, &api.Error{Code: api.CodeNotFound, Message: "read " + r.Ref + ": " + result.Error, Remedy: "check that the ref has been pushed to " + r.URL}
