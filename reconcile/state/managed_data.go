@@ -6,7 +6,6 @@ import (
 	"maps"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup"
 	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -62,7 +61,7 @@ var backupPolicy = managedList[schema.MeshBackup]{
 }
 
 func readBackupPolicy(ctx context.Context, v *view) ([]storedEntry[schema.MeshBackup], error) {
-	p, _, err := appbackup.ReadPolicy(ctx, v.Tx)
+	p, _, err := ports.DataBackupsOf(v.Context).Policy(ctx, v.Tx)
 	if err != nil {
 		return nil, err
 	}

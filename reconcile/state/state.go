@@ -23,7 +23,7 @@ var migrations embed.FS
 func Extension() extension.Extension {
 	return extension.Extension{
 		Name:       "state",
-		Requires:   []string{"inventory", "builds", "capacity", "secrets", "iam", "events"},
+		Requires:   []string{"inventory", "builds", "capacity", "secrets", "iam", "events", "data-backups"},
 		Migrations: extension.Migrations(migrations, "state"),
 		Catalog:    extension.Catalog{Actions: []string{api.StateExport.Action, api.StateApply.Action}},
 		SelfCheck:  checkWatchedMeshJSON,

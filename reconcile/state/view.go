@@ -9,7 +9,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup"
 	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -47,7 +46,7 @@ func readView(ctx context.Context, c *extension.MethodContext) (*view, error) {
 	if err := c.Tx.QueryRow(ctx, `SELECT jsonb_object_agg(module, true) FROM mesh.manifests`).Scan(&v.built); err != nil {
 		return nil, fmt.Errorf("list the built modules: %w", err)
 	}
-	if _, v.hasBackupTarget, err = appbackup.ReadPolicy(ctx, c.Tx); err != nil {
+	if _, v.hasBackupTarget, err = ports.DataBackupsOf(c.Context).Policy(ctx, c.Tx); err != nil {
 		return nil, err
 	}
 	if v.callerGroups, err = ports.IAMOf(c.Context).GroupsOf(ctx, c.Tx, c.Caller.Name); err != nil {

@@ -3,6 +3,7 @@ package ports
 import (
 	"context"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -14,3 +15,12 @@ type Backup interface {
 
 // BackupOf returns the port of the backup extension.
 func BackupOf(c *extension.Context) Backup { return find[Backup](c, "backup") }
+
+// DataBackups is the port of the data-backups extension.
+type DataBackups interface {
+	// Policy returns the backup policy. Without a target, that has only the exclusions.
+	Policy(ctx context.Context, q extension.Queryer) (policy api.BackupPolicy, hasTarget bool, _ error)
+}
+
+// DataBackupsOf returns the port of the data-backups extension.
+func DataBackupsOf(c *extension.Context) DataBackups { return find[DataBackups](c, "data-backups") }

@@ -260,14 +260,3 @@ func setPolicy(ctx context.Context, c *extension.MethodContext, in api.BackupPol
 	}
 	return in, nil
 }
-
-// ReadPolicy returns the backup policy. Without a target, that has only the exclusions.
-func ReadPolicy(ctx context.Context, q extension.Queryer) (policy api.BackupPolicy, hasTarget bool, _ error) {
-	err := q.QueryRow(ctx, `
-SELECT coalesce((SELECT policy FROM mesh.backup_settings), jsonb_build_object('exclude', ARRAY(SELECT pattern FROM mesh.backup_exemptions))),
-  EXISTS (SELECT FROM mesh.backup_settings)`).Scan(&policy, &hasTarget)
-	if err != nil {
-		return policy, false, fmt.Errorf("read the backup policy: %w", err)
-	}
-	return policy, hasTarget, nil
-}
