@@ -200,13 +200,16 @@ func classifyCompileError(err error) error {
 // which toolchain versions go into the recipe hash, so call it before computing that hash.
 func (r *buildRun) bundleLanguages() (map[string]string, error) {
 	found, err := r.moduleWithClonedFiles().Languages()
+	if err != nil {
+		return nil, err
+	}
 	maps.DeleteFunc(found, func(_, language string) bool { return language == compile.Static })
 	for _, language := range found {
 		if r.builder.Toolchains[language] == nil {
 			return nil, fault.Failed(ReasonNoToolchain, "start a builder with this toolchain", "this builder has no toolchain for %s", language)
 		}
 	}
-	return found, err
+	return found, nil
 }
 
 // moduleWithClonedFiles returns the module together with the files of the cloned commit.

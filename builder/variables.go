@@ -35,6 +35,9 @@ func (r *buildRun) applyBuildVariables() error {
 		}
 	}
 	languages, err := r.moduleWithClonedFiles().Languages()
+	if err != nil {
+		return err
+	}
 	for name, a := range r.module.Artifacts {
 		if a.Kind == schema.KindImage || languages[name] == compile.Node {
 			args := map[string]string{}
@@ -44,7 +47,7 @@ func (r *buildRun) applyBuildVariables() error {
 			r.module.Artifacts[name] = a
 		}
 	}
-	return err
+	return nil
 }
 
 // privateVariables returns the values of the variables that module.json lists. A repository's build secret stands in for a missing one.

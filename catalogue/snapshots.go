@@ -75,8 +75,11 @@ func (s *Service) refreshSnapshots(ctx context.Context, root, module string) err
 		return err
 	}
 	stored, err := s.listStoredSnapshots(ctx, module)
-	if len(stored) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(stored) == 0 {
+		return nil
 	}
 	dir, written := filepath.Join(root, module+".git"), s.snapshots.written[module]
 	// Only an upload may remove branches, because a fetch asks in its second request for those that its first was offered.

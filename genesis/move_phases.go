@@ -181,10 +181,13 @@ func (m *mover) finish(ctx context.Context) (string, error) {
 // printRemainingDependencies lists the repositories that only this machine serves.
 func (m *mover) printRemainingDependencies(ctx context.Context) error {
 	list, err := api.RepositoryList.Do(ctx, m.client, api.None{})
+	if err != nil {
+		return err
+	}
 	for _, repository := range list.Repositories {
 		if strings.HasPrefix(repository.URL, m.GitServerURL()+"/") {
 			fmt.Fprintf(m.Out, "        warning: only this machine serves %s: push it to your git host, then run mesh repo rm and mesh repo add\n", repository.URL)
 		}
 	}
-	return err
+	return nil
 }

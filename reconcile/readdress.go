@@ -90,6 +90,9 @@ func (a AddressChange) rewrite(text string) string {
 
 func (a AddressChange) rewriteRegistries(ctx context.Context, tx pgx.Tx) error {
 	registries, err := inventory.Registries(ctx, tx)
+	if err != nil {
+		return err
+	}
 	for _, r := range registries {
 		if r.Node != "" && r.Node != a.Node {
 			continue
@@ -99,7 +102,7 @@ func (a AddressChange) rewriteRegistries(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	return err
+	return nil
 }
 
 func (a AddressChange) rewriteEndpoints(ctx context.Context, tx pgx.Tx) error {
@@ -120,6 +123,9 @@ func (a AddressChange) rewriteEndpoints(ctx context.Context, tx pgx.Tx) error {
 // rewriteSettings updates the control plane's settings that name the node, such as the builders' Go module proxy.
 func (a AddressChange) rewriteSettings(ctx context.Context, tx pgx.Tx) error {
 	assignments, err := inventory.Assignments(ctx, tx)
+	if err != nil {
+		return err
+	}
 	for _, each := range assignments {
 		if len(each.Settings) == 0 || !slices.Contains([]string{"controller", "catalogue", "builder", "broker"}, each.Module) {
 			continue
@@ -131,5 +137,5 @@ func (a AddressChange) rewriteSettings(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	return err
+	return nil
 }

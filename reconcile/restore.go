@@ -139,8 +139,11 @@ func (in ResumeInput) restoredDigests() []string {
 func Resumed(ctx context.Context, url string, epoch int64) (resumed bool, err error) {
 	err = withPool(ctx, url, func(ctx context.Context, pool *store.Pool) error {
 		current, err := backup.Epoch(ctx, pool)
+		if err != nil {
+			return err
+		}
 		resumed = current == epoch
-		return err
+		return nil
 	})
 	return resumed, err
 }

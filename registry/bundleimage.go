@@ -121,8 +121,11 @@ func (s StoredImage) findLayer(digest string) (imageLayer, StoredBlob, error) {
 		return imageLayer{}, StoredBlob{}, errors.New("the image has no such layer")
 	}
 	mediaType, err := ociLayerType(manifest.Layers[i].MediaType)
+	if err != nil {
+		return imageLayer{}, StoredBlob{}, err
+	}
 	descriptor := ociDescriptor{MediaType: mediaType, Digest: digest, Size: s.Layers[i].Size}
-	return imageLayer{ociDescriptor: descriptor, diffID: config.RootFS.DiffIDs[i].String()}, s.Layers[i], err
+	return imageLayer{ociDescriptor: descriptor, diffID: config.RootFS.DiffIDs[i].String()}, s.Layers[i], nil
 }
 
 func tarLayer(digest string, size int64) imageLayer {

@@ -74,13 +74,16 @@ func describeLayoutImage(layout string) (entry indexEntry, _ error) {
 
 func linkBlobs(dir, layout string) error {
 	blobs, err := os.ReadDir(filepath.Join(layout, "blobs", "sha256"))
+	if err != nil {
+		return err
+	}
 	for _, blob := range blobs {
 		digest := "sha256:" + blob.Name()
 		if err := os.Link(blobPath(layout, digest), blobPath(dir, digest)); err != nil && !os.IsExist(err) {
 			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // PushLayoutPlatform is like [Client.PushLayout] for an image of one platform. If the name already refers to an

@@ -33,8 +33,11 @@ func (c *Client) MissingContent(ctx context.Context, repository, digest string) 
 	}
 	checkChild := func(repository, digest string) error {
 		more, err := c.MissingContent(ctx, repository, digest)
+		if err != nil {
+			return err
+		}
 		missing = append(missing, more...)
-		return err
+		return nil
 	}
 	for _, child := range content.Children {
 		if err := checkChild(repository, child); err != nil {

@@ -187,8 +187,11 @@ func writeObject[E any](out *bytes.Buffer, name string, entry *E) error {
 		return nil
 	}
 	text, err := encodeMeshEntry(entry)
+	if err != nil {
+		return err
+	}
 	fmt.Fprintf(out, ",\n  %q: %s", name, text)
-	return err
+	return nil
 }
 
 func encodeMeshEntry(entry any) ([]byte, error) {

@@ -233,9 +233,12 @@ func (l *fileLister) addEntry(r *repository, name string, entry object.TreeEntry
 		return l.addDirectory(found, name)
 	}
 	e, err := l.lfs.archiveEntry(found, full)
+	if err != nil {
+		return err
+	}
 	e.Name = name
 	l.entries = append(l.entries, e)
-	return err
+	return nil
 }
 
 // archiveEntry converts a file or link to an archive entry.

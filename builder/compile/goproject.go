@@ -157,17 +157,23 @@ func (p *goProject) addReplaceDirectives(file string, replacements []*modfile.Re
 
 func (p *goProject) loadGoSum(name string) error {
 	data, err := p.tree.read(name)
+	if err != nil {
+		return err
+	}
 	for line := range strings.Lines(string(data)) {
 		if module, _, ok := strings.Cut(line, " "); ok {
 			p.known = append(p.known, module)
 		}
 	}
-	return err
+	return nil
 }
 
 func (p *goProject) loadVendoredModules(dir string) error {
 	name := path.Join(dir, "vendor/modules.txt")
 	data, err := p.tree.read(name)
+	if err != nil {
+		return err
+	}
 	// The go command uses vendor/ only if it was created for the current mode: workspace or single module.
 	p.vendored = p.tree.hasFile(name) && strings.HasPrefix(string(data), "## workspace") == (p.workFile != "")
 	for line := range strings.Lines(string(data)) {
@@ -175,7 +181,7 @@ func (p *goProject) loadVendoredModules(dir string) error {
 			p.known = append(p.known, words[1])
 		}
 	}
-	return err
+	return nil
 }
 
 // localPackageDir returns the directory of an imported package, or "" if its Go module is not part of the

@@ -46,9 +46,12 @@ func (t tree) List(dir string) (names []string, err error) {
 		dir = ""
 	}
 	entries, err := t.files.Entries(dir)
+	if err != nil {
+		return nil, err
+	}
 	for _, entry := range entries {
 		first, _, _ := strings.Cut(entry.Name, "/")
 		names = append(names, first)
 	}
-	return slices.Compact(names), err
+	return slices.Compact(names), nil
 }

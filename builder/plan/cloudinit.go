@@ -61,8 +61,11 @@ func explainUserDataError(source string, err error) error {
 // inlineUserData adds a VM's cloud-init file to its files.
 func (m Module) inlineUserData(machine *schema.Resource) error {
 	text, err := m.readCloudInit("resource "+machine.ID, machine.CloudInit)
-	if text == "" {
+	if err != nil {
 		return err
+	}
+	if text == "" {
+		return nil
 	}
 	for i, line := range strings.Split(text, "\n") {
 		if problem := m.describeInvalidReference(line); problem != "" {

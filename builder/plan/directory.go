@@ -84,8 +84,11 @@ func (d *directory) addPath(ctx context.Context, root, name string) error {
 		return err
 	case !info.IsDir():
 		entry, err := archive.OnDisk(name, onDisk)
+		if err != nil {
+			return err
+		}
 		d.addEntry(entry)
-		return err
+		return nil
 	}
 	tree, err := worktree.ListExported(ctx, onDisk)
 	if err != nil {

@@ -20,8 +20,11 @@ func listFiles(dir string) ([]archive.Entry, error) {
 			return err
 		}
 		e, err := archive.OnDisk(filepath.ToSlash(relative), name)
+		if err != nil {
+			return err
+		}
 		entries = append(entries, e)
-		return err
+		return nil
 	})
 	return entries, err
 }

@@ -303,8 +303,11 @@ func (c *Conn) Inspect(ctx context.Context, queue string) (QueueState, error) {
 	var state QueueState
 	err := c.retryOnChannel(ctx, func(channel *amqp.Channel) error {
 		q, err := channel.QueueDeclarePassive(queue, true, false, false, false, nil)
+		if err != nil {
+			return err
+		}
 		state = QueueState{Ready: q.Messages, Consumers: q.Consumers}
-		return err
+		return nil
 	})
 	if err != nil {
 		return QueueState{}, fmt.Errorf("inspect queue %s: %w", queue, err)

@@ -216,6 +216,9 @@ func missingRefError(repository *filesystem.Storage, address, ref string) error 
 // localBranchAndTagCommits returns the commit of every branch and tag, by ref name.
 func localBranchAndTagCommits(repository *filesystem.Storage, address string) (map[string]plumbing.Hash, error) {
 	refs, err := localRefs(repository, address)
+	if err != nil {
+		return nil, err
+	}
 	for name, tip := range refs {
 		if !isBranchOrTag(name) {
 			delete(refs, name)
@@ -223,7 +226,7 @@ func localBranchAndTagCommits(repository *filesystem.Storage, address string) (m
 		}
 		refs[name] = peelTags(repository, tip)
 	}
-	return refs, err
+	return refs, nil
 }
 
 // localRefs returns all non-symbolic refs below refs/.

@@ -24,8 +24,11 @@ func proposeCompose(o Options) (*proposal, error) {
 		p.Module.Compose.Files = append(p.Module.Compose.Files, filepath.ToSlash(file))
 	}
 	text, err := FormatModuleJSON(p.Module)
+	if err != nil {
+		return nil, err
+	}
 	p.Files = map[string][]byte{ModuleFile: text}
-	return p, err
+	return p, nil
 }
 
 // completeCompose applies the flags to a Compose module, expands it and checks the result.

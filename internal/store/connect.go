@@ -112,9 +112,12 @@ func parseConfig(url string) (*pgxpool.Config, error) {
 
 func applyCA(c *pgconn.Config) error {
 	roots, err := pki.Roots(c.RuntimeParams[caParameter])
+	if err != nil {
+		return err
+	}
 	delete(c.RuntimeParams, caParameter)
 	if roots == nil {
-		return err
+		return nil
 	}
 	for _, server := range servers(c) {
 		if server.TLSConfig != nil { // nil for a Unix socket

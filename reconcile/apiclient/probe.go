@@ -66,9 +66,12 @@ type Probe struct {
 // name. It returns nil for a module without a route. With tryDNS, the probe also connects to the route's host name.
 func NewProbe(ctx context.Context, caller api.Caller, module, expectedURL string, tryDNS bool) (*Probe, error) {
 	list, err := api.RouteList.Do(ctx, caller, api.None{})
-	routes := slices.DeleteFunc(list.Routes, func(r api.Route) bool { return r.Module != module || r.Port == 0 })
-	if err != nil || len(routes) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	routes := slices.DeleteFunc(list.Routes, func(r api.Route) bool { return r.Module != module || r.Port == 0 })
+	if len(routes) == 0 {
+		return nil, nil
 	}
 	if expectedURL == "" {
 		expectedURL = "https://" + defaultHost(ctx, caller, module)

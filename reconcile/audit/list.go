@@ -37,8 +37,11 @@ ORDER BY number DESC LIMIT $4`, in.Before, in.Caller, resources, limit+1)
 		return api.AuditListOut{}, fmt.Errorf("list audit records: %w", err)
 	}
 	records, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.AuditRecord])
+	if err != nil {
+		return api.AuditListOut{}, err
+	}
 	for i, r := range records {
 		records[i].At, records[i].Resources = r.At.UTC(), slices.DeleteFunc(r.Resources, hidden)
 	}
-	return api.AuditListOut{Records: records[:min(len(records), limit)], More: len(records) > limit}, err
+	return api.AuditListOut{Records: records[:min(len(records), limit)], More: len(records) > limit}, nil
 }

@@ -82,8 +82,11 @@ FULL JOIN mesh.manifests USING (module, digest) ORDER BY 1, 2`)
 // Recipient returns the public recovery key, or "" if the mesh has none.
 func Recipient(ctx context.Context, q extension.Queryer) (string, error) {
 	key, err := readRecoveryKey(ctx, q)
-	if key == nil {
+	if err != nil {
 		return "", err
+	}
+	if key == nil {
+		return "", nil
 	}
 	return key.Recipient, nil
 }

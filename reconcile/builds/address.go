@@ -30,10 +30,13 @@ func markChangedAddresses(ctx context.Context, q inventory.Queryer, index *modul
 		return nil
 	}
 	mesh, err := inventory.Mesh(ctx, q)
+	if err != nil {
+		return err
+	}
 	for name, row := range withURL {
 		if url := mesh.URL(name, row.Document); url != row.Document.URL {
 			index.modules[name].manifest.NewURL = url
 		}
 	}
-	return err
+	return nil
 }

@@ -61,13 +61,16 @@ func CommitsOfManifests(ctx context.Context, q inventory.Queryer, digests []stri
 		hashes = append(hashes, manifests[digest].Source.Commit)
 	}
 	described, err := Commits(ctx, q, hashes)
+	if err != nil {
+		return nil, err
+	}
 	commits := map[string]api.Commit{}
 	for digest := range manifests {
 		commit := described[manifests[digest].Source.Commit]
 		commit.Hash = manifests[digest].Source.Commit
 		commits[digest] = commit
 	}
-	return commits, err
+	return commits, nil
 }
 
 // Newest returns the most recently requested build of each module that has one, without its phases. It skips candidates.
@@ -75,12 +78,15 @@ func Newest(ctx context.Context, q inventory.Queryer, modules []string) (map[str
 	found, err := queryBuilds(ctx, q, `
 WHERE id = ANY(ARRAY(
   SELECT (SELECT id FROM mesh.builds WHERE module = name AND purpose <> 'candidate' ORDER BY requested_at DESC LIMIT 1) FROM unnest($1::text[]) name))`, modules)
+	if err != nil {
+		return nil, err
+	}
 	newest := make(map[string]*api.Build, len(found))
 	for i := range found {
 		found[i].Phases = nil
 		newest[found[i].Module] = &found[i]
 	}
-	return newest, err
+	return newest, nil
 }
 
 // recentBuilds is how many builds [RecentManifests] considers.

@@ -72,10 +72,13 @@ func replacedSource(in api.LaunchCompareIn, stored api.Snapshot, current string)
 // visibleSnapshot returns a module's snapshot, or the zero value.
 func visibleSnapshot(ctx context.Context, caller api.Caller, module string) (api.Snapshot, error) {
 	list, err := api.SnapshotList.Do(ctx, caller, api.None{})
+	if err != nil {
+		return api.Snapshot{}, err
+	}
 	if i := slices.IndexFunc(list.Snapshots, func(s api.Snapshot) bool { return s.Module == module }); i >= 0 {
 		return list.Snapshots[i], nil
 	}
-	return api.Snapshot{}, err
+	return api.Snapshot{}, nil
 }
 
 func ignoreUnknownModule(err error) error {

@@ -82,6 +82,9 @@ func checkEnvironment(in api.EnvironmentIn) error {
 func previewOptions(ctx context.Context, tx pgx.Tx, in api.EnvironmentIn) (limit, grace int, _ error) {
 	limit, grace = api.DefaultPreviewLimit, int(api.DefaultPreviewGrace.Seconds())
 	current, err := matchingEnvironments(ctx, tx, in.URL, in.Name)
+	if err != nil {
+		return 0, 0, err
+	}
 	if len(current) > 0 {
 		limit, grace = current[0].Limit, current[0].Grace
 	}

@@ -53,10 +53,13 @@ func validateGeneratedFiles(in api.GeneratedFiles) error {
 
 func checkNotOwnModule(ctx context.Context, q inventory.Queryer, module string) error {
 	own, err := inventory.IsOwnModule(ctx, q, module)
+	if err != nil {
+		return err
+	}
 	if own {
 		return &api.Error{Code: api.CodeInvalidInput, Message: module + " is one of Mesh's own modules; choose another name"}
 	}
-	return err
+	return nil
 }
 
 func storeGeneratedFiles(ctx context.Context, c *extension.MethodContext, in api.GeneratedFiles) (none api.None, _ error) {
@@ -89,8 +92,11 @@ func showGeneratedFiles(ctx context.Context, c *extension.MethodContext, in api.
 			return nil
 		}
 		text, err := io.ReadAll(content) // the upload has checked its size
+		if err != nil {
+			return err
+		}
 		out.Files[header.Name] = string(text)
-		return err
+		return nil
 	})
 	return out, err
 }

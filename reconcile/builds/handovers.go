@@ -204,10 +204,13 @@ func describeVolumesAndSecrets(ctx context.Context, tx pgx.Tx, module string) (d
 		data = append(data, "volume "+v.Name+" on "+v.Node)
 	}
 	names, err := secrets.OwnSecretNames(ctx, tx, module)
+	if err != nil {
+		return nil, err
+	}
 	for _, name := range names {
 		data = append(data, "secret "+name)
 	}
-	return data, err
+	return data, nil
 }
 
 // compareDataPaths describes the paths in which old stores data, divided by whether next uses them too.

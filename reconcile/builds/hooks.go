@@ -57,10 +57,13 @@ WHERE r.url = $1 AND c.purpose = $2`, in.URL, pki.RepositoryHook)
 		return out, err
 	}
 	routed, err := b.config.WebhookURL(ctx, tx)
+	if err != nil {
+		return api.RepositoryHookOut{}, err
+	}
 	if routed != "" {
 		out.Addresses = slices.Insert(out.Addresses, 0, routed)
 	}
-	return out, err
+	return out, nil
 }
 
 // listWebhookURLs returns the webhook URLs of the running catalogue instances.

@@ -120,12 +120,18 @@ func addStoredSnapshot(ctx context.Context, caller api.Caller, request *inspecti
 		return err
 	case stored.Origin == origin:
 		generated, err := api.RepositoryGenerated.Do(ctx, caller, api.RepositoryRef{URL: stored.Repository})
+		if err != nil {
+			return err
+		}
 		request.Stored = generated.Files
-		return err
+		return nil
 	case request.Image != "":
 		settings, err := api.ImageInspect.Do(ctx, caller, api.ImageRef{Name: request.Image})
+		if err != nil {
+			return err
+		}
 		request.Ports, request.Volumes = settings.Ports, settings.Volumes
-		return err
+		return nil
 	}
 	return nil
 }

@@ -29,13 +29,16 @@ func readUsedImages(ctx context.Context, q inventory.Queryer, digests ...string)
 		return nil, err
 	}
 	facts, err := inventory.ImageFacts(ctx, q, digests)
+	if err != nil {
+		return nil, err
+	}
 	all := []schema.UsedImage{}
 	for _, digest := range digests {
 		all = append(all, slices.DeleteFunc(listUsedImages(manifests[digest], facts[digest]), func(used schema.UsedImage) bool {
 			return slices.ContainsFunc(all, func(earlier schema.UsedImage) bool { return earlier.Reference == used.Reference })
 		})...)
 	}
-	return all, err
+	return all, nil
 }
 
 func listUsedImages(m schema.Manifest, facts map[string]schema.ImageFacts) (all []schema.UsedImage) {
@@ -120,6 +123,9 @@ func markNewerImages(
 		}
 	}
 	facts, err := inventory.ImageFacts(ctx, q, digests)
+	if err != nil {
+		return err
+	}
 	for name, row := range manifests {
 		if facts[row.Digest] == nil {
 			continue
@@ -132,7 +138,7 @@ func markNewerImages(
 		}
 		m.manifest.Moved = slices.DeleteFunc(m.manifest.Moved, func(tag catalogue.Moved) bool { return slices.Contains(m.newerImages, tag.Reference) })
 	}
-	return err
+	return nil
 }
 
 // findMovingImagesWithData reports the modules that run an upstream image on persistent data and have chosen no update policy.

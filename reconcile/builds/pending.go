@@ -78,8 +78,11 @@ func (b *Builds) queueOrReusePendingBuild(ctx context.Context, c *extension.Cont
 				return api.Build{}, err
 			}
 			build, err := findBuild(ctx, tx, extension.Scope{}, other.id, false)
+			if err != nil {
+				return api.Build{}, err
+			}
 			build.Joined = true
-			return build, err
+			return build, nil
 		case other.started.IsZero() && other.job.UpdateImages == job.UpdateImages:
 			superseded = append(superseded, other.id)
 		}

@@ -65,11 +65,14 @@ func (states promotionStates) withoutCopies(manifests map[string]inventory.Manif
 // Promoted implements [ports.Builds].
 func (port) Promoted(ctx context.Context, q inventory.Queryer) (map[string]string, error) {
 	states, err := readPromotions(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	environments := map[string]string{}
 	for module, state := range states {
 		if state.environment != "" {
 			environments[module] = state.environment
 		}
 	}
-	return environments, err
+	return environments, nil
 }

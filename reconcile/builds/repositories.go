@@ -159,6 +159,9 @@ func (b *Builds) ListRepositories(ctx context.Context, q inventory.Queryer, scop
 		return scope.Covers("repository", r.URL) || scope.Module(upload.ModuleOf(r.URL))
 	}
 	modules, err := b.StatusesOf(ctx, q, scope.IDs("module"))
+	if err != nil {
+		return api.RepositoryListOut{}, err
+	}
 	out.Repositories = slices.DeleteFunc(out.Repositories, func(r api.Repository) bool {
 		return !covered(r) && !slices.ContainsFunc(modules, func(m api.ModuleStatus) bool { return m.Repository == r.URL })
 	})
@@ -167,7 +170,7 @@ func (b *Builds) ListRepositories(ctx context.Context, q inventory.Queryer, scop
 			out.Repositories[i].Message = "" // it can quote any path of the repository
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 // Repositories returns the watched repositories, sorted by URL.

@@ -56,9 +56,12 @@ UNION SELECT b.module FROM mesh.builds b JOIN picked p ON p.repository = b.repos
 	// its artifacts to another registry, which moves its module from the first list to the second. Reading in
 	// the opposite order could miss the module in both lists.
 	copying, err := work.Pending(ctx, q, work.Filter{Kinds: map[string][]string{extension.FollowKind: nil}})
+	if err != nil {
+		return nil, err
+	}
 	modules := slices.Concat(building, copying)
 	slices.Sort(modules)
-	return slices.Compact(modules), err
+	return slices.Compact(modules), nil
 }
 
 // Artifacts returns the artifacts of the given manifests, keyed by manifest digest. Manifests without a

@@ -39,10 +39,13 @@ func deployedCommits(ctx context.Context, c *extension.MethodContext, module str
 		return nil, err
 	}
 	manifests, err := inventory.Documents(ctx, c.Tx, digests)
+	if err != nil {
+		return nil, err
+	}
 	for digest := range manifests {
 		commits = append(commits, manifests[digest].Source.Commit)
 	}
-	return commits, err
+	return commits, nil
 }
 
 func showSnapshots(ctx context.Context, c *extension.MethodContext, in api.ModuleRef) (out api.ModuleSnapshots, err error) {
@@ -85,12 +88,18 @@ func UndeployedSnapshots(ctx context.Context, c *extension.MethodContext, operat
 // newestSnapshot returns a module's watched snapshot with its commit and checkout, or the zero value.
 func newestSnapshot(ctx context.Context, q inventory.Queryer, module string) (api.Snapshot, error) {
 	watched, err := listSnapshots(ctx, q, module)
-	if len(watched) == 0 {
+	if err != nil {
 		return api.Snapshot{}, err
 	}
+	if len(watched) == 0 {
+		return api.Snapshot{}, nil
+	}
 	versions, err := querySnapshotVersions(ctx, q, watched[0], `(digest, stored_at) = ($3, $4)`, watched[0].Digest, watched[0].Stored)
+	if err != nil {
+		return api.Snapshot{}, err
+	}
 	if len(versions) == 0 {
-		return watched[0], err
+		return watched[0], nil
 	}
 	return versions[0], nil
 }
@@ -98,8 +107,11 @@ func newestSnapshot(ctx context.Context, q inventory.Queryer, module string) (ap
 // SnapshotCommit returns the commit under which the git server serves an uploaded archive, or "" if that is unknown.
 func SnapshotCommit(ctx context.Context, q inventory.Queryer, module, digest string) (string, error) {
 	versions, err := querySnapshotVersions(ctx, q, api.Snapshot{Module: module}, `retained AND digest = $3`, digest)
-	if len(versions) == 0 {
+	if err != nil {
 		return "", err
+	}
+	if len(versions) == 0 {
+		return "", nil
 	}
 	return versions[0].Commit, nil
 }

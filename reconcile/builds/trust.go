@@ -124,6 +124,9 @@ func describeRule(ctx context.Context, q inventory.Queryer, prefix string) (out 
 	}
 	out.Prefix, out.Keys = prefix, len(rules[prefix])
 	manifests, err := inventory.Manifests(ctx, q)
+	if err != nil {
+		return api.RegistryTrustOut{}, err
+	}
 	for module, manifest := range manifests {
 		for reference := range recipe.BaseImages(&manifest.Document) {
 			if rules.PrefixFor(reference, mirrors) == prefix {
@@ -133,7 +136,7 @@ func describeRule(ctx context.Context, q inventory.Queryer, prefix string) (out 
 		}
 	}
 	slices.Sort(out.Modules)
-	return out, err
+	return out, nil
 }
 
 func listSigners(ctx context.Context, q inventory.Queryer) ([]api.ImageSigner, error) {
@@ -146,9 +149,12 @@ func listSigners(ctx context.Context, q inventory.Queryer) ([]api.ImageSigner, e
 
 func readTrustRules(ctx context.Context, q inventory.Queryer) (registry.TrustRules, error) {
 	signers, err := listSigners(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	rules := registry.TrustRules{}
 	for _, signer := range signers {
 		rules[signer.Prefix] = append(rules[signer.Prefix], signer.Key)
 	}
-	return rules, err
+	return rules, nil
 }

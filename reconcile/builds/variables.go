@@ -124,8 +124,11 @@ func markChangedVariables(ctx context.Context, q inventory.Queryer, index *modul
 		}
 	}
 	changed, err := changedVariablesByModule(ctx, q, manifests)
+	if err != nil {
+		return err
+	}
 	for module, names := range changed {
 		index.modules[module].manifest.ChangedVariables = names
 	}
-	return err
+	return nil
 }

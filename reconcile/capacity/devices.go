@@ -116,11 +116,14 @@ func (m *deviceClaimant) loadReservation(ctx context.Context, tx pgx.Tx) error {
 	found, err := readReservations(ctx, tx, `
 WHERE r.module = $1 AND r.ended_at IS NULL AND (r.state = 'bound' OR r.starts_at <= mesh.mesh_now())
   AND EXISTS (SELECT FROM mesh.allocations l WHERE l.reservation = r.id AND l.node = $2)`, m.module, m.node)
+	if err != nil {
+		return err
+	}
 	if len(found) > 0 {
 		r := &found[0]
 		m.reservation, m.requests, m.period.To = r, r.mergeDeviceRequests(m.requests), r.Wanted.To
 	}
-	return err
+	return nil
 }
 
 // allocationOnNode returns the capacity that is reserved for the module on m.node, or the zero value if there

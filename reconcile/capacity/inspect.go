@@ -110,6 +110,9 @@ func (c *Capacity) suggestMoves(ctx context.Context, m *extension.MethodContext,
 func (c *Capacity) showCapacity(ctx context.Context, m *extension.MethodContext, in api.CapacityIn) (api.CapacityOut, error) {
 	out := api.CapacityOut{Nodes: []api.NodeCapacity{}}
 	nodes, err := readPoolNodes(ctx, m.Tx, in.Pool)
+	if err != nil {
+		return api.CapacityOut{}, err
+	}
 	now := placement.During{From: m.Clock.Now(), To: m.Clock.Now().Add(1)}
 	for _, n := range nodes {
 		shown := api.NodeCapacity{Node: n.ID, Closed: n.Closed}
@@ -136,7 +139,7 @@ func (c *Capacity) showCapacity(ctx context.Context, m *extension.MethodContext,
 		}
 		out.Nodes = append(out.Nodes, shown)
 	}
-	return out, err
+	return out, nil
 }
 
 // Admit checks whether an operator may assign module directly to node. It fails if someone else has reserved

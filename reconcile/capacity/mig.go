@@ -90,10 +90,13 @@ func listCards(ctx context.Context, m *extension.MethodContext, in api.NodeRef) 
 		return out, err
 	}
 	cards, err := readCards(ctx, m.Tx, in.Node)
+	if err != nil {
+		return api.MIGListOut{}, err
+	}
 	for _, c := range cards {
 		out.Cards = append(out.Cards, c.MIGCard)
 	}
-	return out, err
+	return out, nil
 }
 
 func setLayout(ctx context.Context, m *extension.MethodContext, in api.MIGSetIn) (api.MIGCard, error) {

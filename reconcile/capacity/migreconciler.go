@@ -75,8 +75,11 @@ func (c *card) sendIfFree(ctx context.Context, ext *extension.Context, tx pgx.Tx
 		Node: node, Kind: command.PartitionGPU.Name, Payload: command.PartitionGPUIn{GPU: c.GPU, Layout: c.Wanted},
 		Key: migKind + ":" + node + ":" + rand.Text(), By: c.by, NotAfter: ext.Clock.Now().Add(2 * time.Minute),
 	})
+	if err != nil {
+		return err
+	}
 	c.State, c.command = api.MIGApplying, id
-	return err
+	return nil
 }
 
 // checkCommand reads the outcome of the last command. If that is unknown, the card stays blocked and the command is sent

@@ -37,10 +37,13 @@ added AS (INSERT INTO mesh.module_tenants (module, node, tenant) VALUES ($1, $2,
 SELECT tenant FROM mesh.mesh_tenant_states
 WHERE state = 'deleted' AND teardown_done_at IS NULL AND tenant IN (SELECT $3 WHERE $4 UNION SELECT tenant FROM replaced)`,
 		r.Module, node, r.Wanted.Tenant, r.State != api.ReservationBound)
+	if err != nil {
+		return err
+	}
 	if len(leaving) > 0 {
 		return &nodeRejection{node, "its replica of " + r.Module + " belongs to a tenant that is being deleted"}
 	}
-	return err
+	return nil
 }
 
 // RefreshOwners records the current replicas of a module, or of all if it is empty. That covers those that an older controller

@@ -105,11 +105,14 @@ func nodesWithImages(ctx context.Context, tx pgx.Tx, images []string) (map[strin
 	}
 	nodes, err := queryStrings(ctx, tx,
 		`SELECT node FROM mesh.node_image_cache WHERE image = ANY($1) AND ready GROUP BY node HAVING count(*) = $2`, images, len(images))
+	if err != nil {
+		return nil, err
+	}
 	cached := make(map[string]bool, len(nodes))
 	for _, node := range nodes {
 		cached[node] = true
 	}
-	return cached, err
+	return cached, nil
 }
 
 // queryStrings runs a query that returns one text column.

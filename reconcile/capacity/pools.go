@@ -99,11 +99,14 @@ func Pools(ctx context.Context, tx pgx.Tx) ([]api.Pool, error) {
 		return nil, err
 	}
 	nodes, err := readPoolNodes(ctx, tx, "")
+	if err != nil {
+		return nil, err
+	}
 	out := make([]api.Pool, len(pools))
 	for i, p := range pools {
 		out[i] = p.toAPI(nodes)
 	}
-	return out, err
+	return out, nil
 }
 
 func listUnarchivedPoolNames(ctx context.Context, ext *extension.Context) (all []string, err error) {
@@ -116,11 +119,14 @@ func listUnarchivedPoolNames(ctx context.Context, ext *extension.Context) (all [
 
 func listPoolsForAuthorization(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
 	pools, err := readPools(ctx, tx, `ORDER BY name`)
+	if err != nil {
+		return nil, err
+	}
 	rows := make([]extension.Projected, len(pools))
 	for i, p := range pools {
 		rows[i] = p.toAuthorizationResource()
 	}
-	return rows, err
+	return rows, nil
 }
 
 func (p pool) toAuthorizationResource() extension.Projected {

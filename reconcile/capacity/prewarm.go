@@ -33,12 +33,15 @@ func prewarmEntries(p api.Pool) (modules, images []string, err error) {
 // checkPrewarmPolicy rejects image references that no node could pull.
 func checkPrewarmPolicy(p api.Pool) error {
 	_, images, err := prewarmEntries(p)
+	if err != nil {
+		return err
+	}
 	for _, image := range images {
 		if _, err := reference.ParseNormalizedNamed(image); err != nil {
 			return fmt.Errorf("cannot prewarm %q: %w", image, err)
 		}
 	}
-	return err
+	return nil
 }
 
 // putPoolOfKnownModules is like [PutPool], but refuses to prewarm or assign an unknown module. mesh.json may name one, because

@@ -112,6 +112,9 @@ func Quotas(ctx context.Context, tx pgx.Tx) ([]api.Quota, error) {
 		return out, fmt.Errorf("read quotas: %w", err)
 	}
 	quotas, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (q api.Quota, err error) { return q, row.Scan(&q.Tenant, &q.Limits) })
+	if err != nil {
+		return nil, err
+	}
 	for _, q := range quotas {
 		if q.Used, err = reservedTotals(ctx, tx, q.Tenant); err != nil {
 			break

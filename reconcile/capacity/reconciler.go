@@ -350,6 +350,9 @@ func checkPendingReservations(ctx context.Context, ext *extension.Context) (find
 	err = ext.Transact(ctx, func(tx pgx.Tx) error {
 		pending, err := readReservations(ctx, tx,
 			`WHERE r.state = 'pending' AND r.created_at < mesh.mesh_now() - interval '1 minute' ORDER BY r.priority DESC, r.created_at LIMIT 20`)
+		if err != nil {
+			return err
+		}
 		for _, r := range pending {
 			fix := "mesh reservation show " + r.ID
 			if r.Module != "" {
@@ -359,7 +362,7 @@ func checkPendingReservations(ctx context.Context, ext *extension.Context) (find
 				Check: "reservation.waits", Severity: extension.SeverityWarning, Message: r.holderName() + " is waiting for a node: " + r.Reason, Fix: fix,
 			})
 		}
-		return err
+		return nil
 	})
 	return findings, err
 }
@@ -385,11 +388,14 @@ func (c *Capacity) Elsewhere(ctx context.Context, tx pgx.Tx, node string) (map[s
 		return nil, err
 	}
 	all, err := readPoolNodes(ctx, tx, "")
+	if err != nil {
+		return nil, err
+	}
 	nodes, destinations := slices.Clone(all), map[string]api.Instead{}
 	for i := range bound {
 		r := &bound[i]
-		s, pendingReason, searchErr := c.newPlacementAttempt(ctx, tx, r)
-		if err = errors.Join(err, searchErr); err != nil {
+		s, pendingReason, err := c.newPlacementAttempt(ctx, tx, r)
+		if err != nil {
 			return nil, err
 		}
 		s.request.Gang = nil
@@ -425,15 +431,15 @@ func (c *Capacity) Leave(ctx context.Context, tx pgx.Tx, node string, modules []
 			continue
 		}
 		r, err := lockReservation(ctx, tx, api.ReservationRef{ID: r.ID})
-		before := r.nodeNames()
-		if err == nil {
-			r.searchStarted = time.Now()
-			err = c.vacateNodes(ctx, c.ext, tx, &r)
-		}
-		if err == nil {
-			err = c.placeReservation(ctx, c.ext, tx, &r, map[string]string{node: reasonLeaving})
-		}
 		if err != nil {
+			return nil, err
+		}
+		before := r.nodeNames()
+		r.searchStarted = time.Now()
+		if err := c.vacateNodes(ctx, c.ext, tx, &r); err != nil {
+			return nil, err
+		}
+		if err := c.placeReservation(ctx, c.ext, tx, &r, map[string]string{node: reasonLeaving}); err != nil {
 			return nil, err
 		}
 		instead := api.Instead{Waits: r.Reason}

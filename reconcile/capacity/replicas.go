@@ -350,6 +350,9 @@ func countNodesIn(r reservation, names []string) (n int) {
 // the nodes where the module was assigned without the scheduler.
 func refreshAssignments(ctx context.Context, tx pgx.Tx, module string, existing []reservation) (unscheduledNodes []string, err error) {
 	all, err := inventory.AssignmentsTo(ctx, tx, module)
+	if err != nil {
+		return nil, err
+	}
 	for _, a := range all {
 		if a.Origin != inventory.OriginPlacer {
 			unscheduledNodes = append(unscheduledNodes, a.Node)
@@ -361,7 +364,7 @@ func refreshAssignments(ctx context.Context, tx pgx.Tx, module string, existing 
 			}
 		}
 	}
-	return unscheduledNodes, err
+	return unscheduledNodes, nil
 }
 
 // applyToAssignment returns a copy of a, updated with the settings, bindings and pin requested for the

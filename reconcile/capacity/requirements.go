@@ -136,11 +136,14 @@ FROM mesh.manifests WHERE module = $1`,
 		return requirements{}, "", fmt.Errorf("look up the manifest for module %s: %w", module, err)
 	}
 	documents, err := inventory.Documents(ctx, tx, []string{digest})
+	if err != nil {
+		return requirements{}, "", err
+	}
 	needs := manifestRequirements(digest, documents[digest], counts.Copies)
 	if needs.unrunnable {
-		return needs, "the artifacts of " + module + " have no platform in common: build them for the same platform", err
+		return needs, "the artifacts of " + module + " have no platform in common: build them for the same platform", nil
 	}
-	return needs, "", err
+	return needs, "", nil
 }
 
 // placementRequest converts the reservation to a request for [placement.Plan]. peers lists the nodes that

@@ -119,11 +119,14 @@ WHERE $1 IN ('', r.module) AND $2 IN ('', r.tenant) AND $3 IN ('', r.pool) AND $
   AND ($6 = '' OR EXISTS (SELECT FROM mesh.allocations l WHERE l.reservation = r.id AND l.node = $6))
   AND ($7::text[] IS NULL OR r.module = ANY($7) OR r.pool = ANY($8)) ORDER BY r.created_at, r.id LIMIT 10000`,
 		in.Module, in.Tenant, in.Pool, in.State, in.Ended || in.State == api.ReservationEnded, in.Node, c.Scope.IDs("module"), c.Scope.IDs("pool"))
+	if err != nil {
+		return api.ReservationListOut{}, err
+	}
 	out := api.ReservationListOut{Reservations: make([]api.Reservation, len(found))}
 	for i, r := range found {
 		out.Reservations[i] = r.Reservation
 	}
-	return out, err
+	return out, nil
 }
 
 // admitAndCreateReservation runs the admission plugins and then creates the reservation.

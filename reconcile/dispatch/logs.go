@@ -90,6 +90,9 @@ func (d *Dispatch) requestLogsFromHosts(ctx context.Context, c *extension.Method
 // selectConsoles returns each node's request for the consoles of sandboxes.
 func (d *Dispatch) selectConsoles(ctx context.Context, q extension.Queryer, in api.ResourceLogsIn) (map[string]any, error) {
 	consoles, ended, err := d.config.Consoles(ctx, q, in)
+	if err != nil {
+		return nil, err
+	}
 	payloads := map[string]any{}
 	for node, resources := range consoles {
 		payloads[node] = command.LogsIn{
@@ -97,7 +100,7 @@ func (d *Dispatch) selectConsoles(ctx context.Context, q extension.Queryer, in a
 			Grep: in.Grep, Until: in.Until,
 		}
 	}
-	return payloads, err
+	return payloads, nil
 }
 
 // findUnsearchedNodes returns the nodes that the module has left during the period, at most 30 days ago. Unless the request names a

@@ -60,10 +60,11 @@ func checkVolumeRemovable(ctx context.Context, c *extension.MethodContext, in ap
 		return &api.Error{Code: api.CodeInvalidInput, Message: "module, volume name and node are required", Remedy: "mesh volume rm MODULE/NAME --node NODE"}
 	}
 	list, err := listVolumes(ctx, c, api.VolumeListIn{Module: in.Module, Node: in.Node})
+	if err != nil {
+		return err
+	}
 	i := slices.IndexFunc(list.Volumes, func(v api.Volume) bool { return v.Name == in.Name })
 	switch {
-	case err != nil:
-		return err
 	case len(list.Unknown) > 0:
 		return &api.Error{
 			Code: api.CodeUnsupported, Message: "mesh-host on " + in.Node + " does not report volumes",

@@ -38,12 +38,15 @@ func listEvents(ctx context.Context, c *extension.MethodContext, in api.EventLis
 	}
 	if in.Cursor == "" {
 		entries, more, err := query.readBefore(ctx, c.Store, position, tail)
+		if err != nil {
+			return api.EventListOut{}, err
+		}
 		if more {
 			out.Older = formatCursor(entries[0].Cursor)
 		}
-		if err != nil || len(entries) > 0 || in.Before != "" {
+		if len(entries) > 0 || in.Before != "" {
 			out.Events, out.Cursor = toAPIEvents(entries), formatCursor(position)
-			return out, err
+			return out, nil
 		}
 	}
 	waiting, cancel := c.Linger(ctx, min(time.Duration(in.Wait)*time.Second, maxWait))
@@ -123,21 +126,27 @@ func newEventQuery(in api.EventListIn, scope extension.Scope) eventQuery {
 // readBefore returns the last events before a position, oldest first, and whether there are older ones.
 func (q eventQuery) readBefore(ctx context.Context, db extension.Queryer, position, tail extension.Cursor) ([]extension.Entry, bool, error) {
 	entries, err := q.read(ctx, db, `(xid, id) < ($1::xid8, $2) ORDER BY xid DESC, id DESC`, position, tail, q.limit+1)
+	if err != nil {
+		return nil, false, err
+	}
 	page := entries[:min(len(entries), q.limit)]
 	slices.Reverse(page)
-	return page, len(entries) > q.limit, err
+	return page, len(entries) > q.limit, nil
 }
 
 // readAfter returns the first events after a position, and the position from which to continue.
 func (q eventQuery) readAfter(ctx context.Context, db extension.Queryer, position, tail extension.Cursor) ([]extension.Entry, extension.Cursor, error) {
 	entries, err := q.read(context.WithoutCancel(ctx), db, `(xid, id) > ($1::xid8, $2) ORDER BY xid, id`, position, tail, q.limit)
+	if err != nil {
+		return nil, extension.Cursor{}, err
+	}
 	switch {
 	case len(entries) > 0:
 		position = entries[len(entries)-1].Cursor
 	case position.Xid < tail.Xid && (len(q.types) > 0 || q.subjects != nil): // skip the events that did not match
 		position = tail
 	}
-	return entries, position, err
+	return entries, position, nil
 }
 
 func (q eventQuery) read(ctx context.Context, db extension.Queryer, bound string, position, tail extension.Cursor, limit int) ([]extension.Entry, error) {

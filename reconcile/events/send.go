@@ -47,8 +47,11 @@ func newSender(ctx context.Context, c *extension.Context, to receiver) (*sender,
 		s.token = string(token)
 	}
 	version, err := api.SystemVersion.Do(ctx, c.API, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	s.mesh = version.Mesh
-	return s, err
+	return s, nil
 }
 
 // send delivers the event with the given ID and [webhookPayload].

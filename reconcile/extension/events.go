@@ -88,6 +88,9 @@ func OutboxBefore(ctx context.Context, tx pgx.Tx, n int, filter func(Entry) bool
 		return cursor, err
 	}
 	newest, err := queryOutbox(ctx, tx, `WHERE xid < $1::xid8 ORDER BY xid DESC, id DESC LIMIT 1000`, cursor.Xid)
+	if err != nil {
+		return Cursor{}, err
+	}
 	for _, entry := range newest {
 		if n == 0 {
 			break
@@ -96,7 +99,7 @@ func OutboxBefore(ctx context.Context, tx pgx.Tx, n int, filter func(Entry) bool
 			cursor, n = Cursor{entry.Xid, entry.ID - 1}, n-1
 		}
 	}
-	return cursor, err
+	return cursor, nil
 }
 
 // OutboxTail returns a cursor at the current end of the event outbox. Reading from that cursor returns only

@@ -92,10 +92,13 @@ func (c *MethodContext) Scopes(ctx context.Context, actions ...string) (map[stri
 // Grants returns the caller's roles. It cannot be used inside a transaction.
 func (c *MethodContext) Grants(ctx context.Context) ([]api.Grant, error) {
 	iam, err := c.unguardedIAM()
+	if err != nil {
+		return nil, err
+	}
 	if scoped, ok := iam.(ScopedIAM); ok {
 		return scoped.Grants(ctx, c.Caller.Name)
 	}
-	return []api.Grant{}, err
+	return []api.Grant{}, nil
 }
 
 // unguardedIAM returns the registered IAM, whose optional interfaces [guardedIAM] hides.

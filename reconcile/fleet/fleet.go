@@ -48,13 +48,16 @@ func New(interval time.Duration) extension.Extension {
 		SelfCheck: func(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 			err = c.Transact(ctx, func(tx pgx.Tx) error {
 				drift, err := readDrift(ctx, tx)
+				if err != nil {
+					return err
+				}
 				for _, d := range drift {
 					findings = append(findings, api.Finding{
 						Check: "fleet.drift", Severity: extension.SeverityWarning,
 						Message: "node " + d.Node + " has drifted: " + d.What, Fix: "mesh node show " + d.Node,
 					})
 				}
-				return err
+				return nil
 			})
 			return findings, err
 		},

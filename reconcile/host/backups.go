@@ -130,12 +130,15 @@ func (m *dataMachine) CheckNotRunning(ctx context.Context, module string) error 
 	labels := m.ownerLabels()
 	labels[engine.LabelModule] = module
 	containers, err := m.engine.List(ctx, labels)
+	if err != nil {
+		return err
+	}
 	for _, c := range containers {
 		if c.Running() {
 			return fmt.Errorf("container %s is running", c.Resource())
 		}
 	}
-	return err
+	return nil
 }
 
 // headBuffer retains the first maxErrorOutput bytes that are written to it.

@@ -122,6 +122,9 @@ func (f *containerFactory) containerDefinition(ctx context.Context, p *modulePla
 		return d, err
 	}
 	check, err := json.Marshal(f.imageHealthcheck(ctx, w, image))
+	if err != nil {
+		return engine.Definition{}, err
+	}
 	module, id, _ := strings.Cut(w.ID, "/")
 	d.NoModuleAlias = !p.getsModuleAlias(w)
 	d.Supervised = process.Supervised(expanded, image.Entrypoint)
@@ -135,7 +138,7 @@ func (f *containerFactory) containerDefinition(ctx context.Context, p *modulePla
 		engine.LabelGeneration:  strconv.FormatInt(p.declaration.Generation, 10),
 		engine.LabelHealthcheck: string(check),
 	})
-	return d, err
+	return d, nil
 }
 
 // getsModuleAlias reports whether the module's name resolves to a container on its networks.

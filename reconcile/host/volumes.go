@@ -176,12 +176,15 @@ func (vs *volumeStore) listVolumes(ctx context.Context, containers []engine.Cont
 // findVolume returns a module's volume and the engine's name for it, or zero values if there is none.
 func (vs *volumeStore) findVolume(ctx context.Context, module, name string) (engineName string, _ schema.Volume, _ error) {
 	volumes, err := vs.listVolumes(ctx, nil)
+	if err != nil {
+		return "", schema.Volume{}, err
+	}
 	for engineName, v := range volumes {
 		if v.Module == module && v.HasName(name) {
 			return engineName, v, nil
 		}
 	}
-	return "", schema.Volume{}, err
+	return "", schema.Volume{}, nil
 }
 
 // volumesForReport returns the volumes for a report, or nil if the engine cannot list them.

@@ -77,6 +77,9 @@ func (i *iam) listEnvironmentModules(ctx context.Context, selector string) (modu
 		return nil, nil
 	}
 	all, err := i.host.Environments.ListEnvironments(ctx, i.store)
+	if err != nil {
+		return nil, err
+	}
 	name, url, oneRepository := strings.Cut(selector, "@")
 	for _, environment := range all {
 		if environment.Preview {
@@ -89,7 +92,7 @@ func (i *iam) listEnvironmentModules(ctx context.Context, selector string) (modu
 			modules = append(modules, extension.Resource{Type: "module", ID: module})
 		}
 	}
-	return modules, err
+	return modules, nil
 }
 
 // listTenantOrLabel returns a tenant and its resources, or the resources that have a label. It omits those that are

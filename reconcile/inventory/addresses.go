@@ -38,11 +38,14 @@ func SetPublicAddress(ctx context.Context, tx pgx.Tx, node, public string, remot
 // Addresses returns a mesh that has only nodes, which is enough for [compose.Mesh.From].
 func Addresses(ctx context.Context, q Queryer) (compose.Mesh, error) {
 	rows, err := Nodes(ctx, q)
+	if err != nil {
+		return compose.Mesh{}, err
+	}
 	var mesh compose.Mesh
 	for _, row := range rows {
 		mesh.Nodes = append(mesh.Nodes, row.Compose())
 	}
-	return mesh.Indexed(), err
+	return mesh.Indexed(), nil
 }
 
 // VantageOf returns a node's view of the mesh's addresses.

@@ -37,6 +37,9 @@ func Assignments(ctx context.Context, q Queryer) ([]api.Assignment, error) {
 // to providers that the caller may not read.
 func listAssignments(ctx context.Context, c *extension.MethodContext, _ api.None) (api.AssignmentListOut, error) {
 	all, err := Assignments(ctx, c.Tx)
+	if err != nil {
+		return api.AssignmentListOut{}, err
+	}
 	all = slices.DeleteFunc(all, func(a api.Assignment) bool { return !c.Scope.Module(a.Module) && !c.Scope.Node(a.Node) })
 	for _, a := range all {
 		maps.DeleteFunc(a.Bindings, func(_, provider string) bool {
@@ -44,7 +47,7 @@ func listAssignments(ctx context.Context, c *extension.MethodContext, _ api.None
 			return !c.Scope.Module(module) && !c.Scope.Node(a.Node)
 		})
 	}
-	return api.AssignmentListOut{Assignments: all}, err
+	return api.AssignmentListOut{Assignments: all}, nil
 }
 
 // AssignmentsOf returns a node's assignments, sorted by module.

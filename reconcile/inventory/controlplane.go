@@ -53,12 +53,15 @@ func CopyAccounts(ctx context.Context, q Queryer, admin bus.Admin) error {
 		return fmt.Errorf("read broker accounts from the database: %w", err)
 	}
 	accounts, err := pgx.CollectRows(rows, pgx.RowToStructByPos[accountRow])
+	if err != nil {
+		return err
+	}
 	for _, account := range accounts {
 		if err := admin.PutAccount(ctx, account.toBrokerAccount()); err != nil {
 			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // ReinstateNode prepares a node for a restore if it has been removed from the control plane, forgotten or replaced.

@@ -95,10 +95,13 @@ WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.
 		return out, err
 	}
 	unmet, err := allocateDevicesForAssignments(ctx, c, tx, drained)
+	if err != nil {
+		return api.NodeUncordonOut{}, err
+	}
 	for _, blocked := range unmet { // warn instead of failing, so that the other modules are still reassigned to the node
 		out.Notes = append(out.Notes, blocked.Module+" is held back: "+blocked.Message)
 	}
-	return out, err
+	return out, nil
 }
 
 // drainNode cordons a node and unassigns the modules that can be removed. It fails if that set of modules

@@ -119,8 +119,11 @@ SELECT DISTINCT node FROM mesh.assignments WHERE module = $1 OR module IN (SELEC
 // IncompleteData returns the reason not to run each module whose own or shared data a restore or move has yet to put in place.
 func IncompleteData(ctx context.Context, q Queryer) (map[string]*api.Error, error) {
 	incomplete, err := moduledata.ReadIncomplete(ctx, q)
-	if len(incomplete) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(incomplete) == 0 {
+		return nil, nil
 	}
 	shares, err := Shares(ctx, q)
 	return incomplete.WithSharers(shares), err
@@ -129,8 +132,11 @@ func IncompleteData(ctx context.Context, q Queryer) (map[string]*api.Error, erro
 // CheckDataComplete returns the module's entry of [IncompleteData], if it has one.
 func CheckDataComplete(ctx context.Context, q Queryer, module string) error {
 	refusals, err := IncompleteData(ctx, q)
+	if err != nil {
+		return err
+	}
 	if refusal := refusals[module]; refusal != nil {
 		return refusal
 	}
-	return err
+	return nil
 }

@@ -83,13 +83,19 @@ func listDomainsAfter(ctx context.Context, c *extension.MethodContext, changeErr
 		return api.Domains{}, changeErr
 	}
 	out, err := Domains(ctx, c.Tx)
+	if err != nil {
+		return api.Domains{}, err
+	}
 	out.Domains = extension.KeepModules(c.Scope, out.Domains, func(d api.Domain) string { return d.Module })
-	return out, err
+	return out, nil
 }
 
 // Domains lists the added host names and the stored default ones.
 func Domains(ctx context.Context, q Queryer) (api.Domains, error) {
 	mesh, err := Mesh(ctx, q)
+	if err != nil {
+		return api.Domains{}, err
+	}
 	out := api.Domains{Default: mesh.DefaultDomain(), Domains: []api.Domain{}, Ingresses: []string{}}
 	for _, module := range slices.Sorted(maps.Keys(mesh.Domains)) {
 		out.Domains = append(out.Domains, mesh.Domains[module]...)
@@ -99,7 +105,7 @@ func Domains(ctx context.Context, q Queryer) (api.Domains, error) {
 			out.Ingresses = append(out.Ingresses, cmp.Or(node.PublicAddress, node.Address))
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 // SetDefaultDomain sets the domain under which default host names are chosen from now on.
@@ -119,12 +125,15 @@ func checkCanServeDomain(ctx context.Context, q Queryer, in api.Domain) error {
 		return err
 	}
 	manifests, err := Manifests(ctx, q)
+	if err != nil {
+		return err
+	}
 	manifest, built := manifests[in.Module]
 	serves := func(r schema.Resource) bool {
 		return (in.Container == "" || in.Container == r.ID) && slices.ContainsFunc(r.Routes, func(route schema.Route) bool { return route.Port != 0 })
 	}
-	if err != nil || !built || slices.ContainsFunc(manifest.Document.Resources, serves) {
-		return err
+	if !built || slices.ContainsFunc(manifest.Document.Resources, serves) {
+		return nil
 	}
 	subject := in.Module
 	if in.Container != "" {

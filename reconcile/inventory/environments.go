@@ -53,13 +53,16 @@ func (*Inventory) ListEnvironments(ctx context.Context, q Queryer) ([]api.Enviro
 // EnvironmentsByModule returns the environment of each module that belongs to one.
 func EnvironmentsByModule(ctx context.Context, q Queryer) (map[string]api.Environment, error) {
 	all, err := Environments(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	byModule := map[string]api.Environment{}
 	for _, environment := range all {
 		for _, module := range environment.Modules {
 			byModule[module] = environment
 		}
 	}
-	return byModule, err
+	return byModule, nil
 }
 
 // IsPreview reports whether a module belongs to a preview.

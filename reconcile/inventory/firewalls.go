@@ -170,15 +170,21 @@ func (i *Inventory) checkFirewalls(ctx context.Context, c *extension.Context) (f
 // explainFirewallsToInvitee returns what an operator must run before a further node can join.
 func (i *Inventory) explainFirewallsToInvitee(ctx context.Context, q Queryer) (notes []string, err error) {
 	firewalls, err := readFirewalls(ctx, q)
-	maps.DeleteFunc(firewalls, func(_ string, s firewall.Status) bool { return !s.Denies })
-	if err != nil || len(firewalls) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	maps.DeleteFunc(firewalls, func(_ string, s firewall.Status) bool { return !s.Denies })
+	if len(firewalls) == 0 {
+		return nil, nil
 	}
 	ingresses, _, err := ControllerIngressAddresses(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	mesh, err := Mesh(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	mesh = mesh.Indexed()
 	for _, node := range mesh.Nodes {
 		if status, denies := firewalls[node.Name]; denies {
@@ -191,7 +197,7 @@ func (i *Inventory) explainFirewallsToInvitee(ctx context.Context, q Queryer) (n
 			}
 		}
 	}
-	return notes, err
+	return notes, nil
 }
 
 // firewallToolAt returns [api.JoinToken.Firewall] for the node at an address in the control plane's network.

@@ -39,13 +39,16 @@ func listGrants(ctx context.Context, q Queryer, module string) (api.ModuleGrants
 		return api.ModuleGrants{}, err
 	}
 	mesh, err := MeshOf(ctx, q, "")
+	if err != nil {
+		return api.ModuleGrants{}, err
+	}
 	out := api.ModuleGrants{Granted: append([]string{}, mesh.Granted[module]...), Missing: []string{}}
 	for _, name := range compose.NeededGrants(mesh.Manifests[module].Document) {
 		if !slices.Contains(out.Granted, name) {
 			out.Missing = append(out.Missing, name)
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 func changeGrants(ctx context.Context, c *extension.MethodContext, in api.ModuleGrantIn) (api.ModuleGrants, error) {

@@ -99,10 +99,13 @@ func HoldNodesOf(ctx context.Context, tx pgx.Tx, module string, nodeSet map[stri
 		return err
 	}
 	names, err := queryNodeNames(ctx, tx, `SELECT node FROM mesh.assignments WHERE module = $1`, module)
+	if err != nil {
+		return err
+	}
 	for _, name := range names {
 		nodeSet[name] = true
 	}
-	return err
+	return nil
 }
 
 func scheduleRecomposeByQuery(ctx context.Context, c *extension.Context, tx pgx.Tx, nodeNamesSQL string, args ...any) error {

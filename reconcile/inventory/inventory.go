@@ -107,11 +107,14 @@ func (i *Inventory) selfCheck(ctx context.Context, c *extension.Context) ([]api.
 
 func listNodes(ctx context.Context, c *extension.Context) ([]extension.Node, error) {
 	rows, err := Nodes(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
 	var out []extension.Node
 	for _, row := range rows {
 		out = append(out, extension.Node{Name: row.Name, Labels: row.Labels})
 	}
-	return out, err
+	return out, nil
 }
 
 func (i *Inventory) apiMethods() []extension.Method {

@@ -47,11 +47,14 @@ func Manifests(ctx context.Context, q Queryer) (map[string]ManifestRow, error) {
 		return nil, fmt.Errorf("list each module's current manifest: %w", err)
 	}
 	documents, err := Documents(ctx, q, digests)
+	if err != nil {
+		return nil, err
+	}
 	for module, row := range out {
 		row.Document = documents[row.Digest]
 		out[module] = row
 	}
-	return out, err
+	return out, nil
 }
 
 // manifestCache caches parsed manifests by digest, because composing every node reads the same ones. Entries

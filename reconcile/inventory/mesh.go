@@ -63,12 +63,15 @@ func ReadSnapshot(ctx context.Context, q Queryer, nodes []string) (snapshot Snap
 		all, err := queryAssignments(ctx, q, `node = ANY($1) OR pinned IS NOT NULL OR module = ANY($2)
   OR module = ANY($3) AND EXISTS (SELECT FROM mesh.assignments own WHERE own.node = ANY($1) AND own.module = ANY($3))`,
 			nodes, mesh.Shared(), mesh.Listed(pinned))
+		if err != nil {
+			return nil, err
+		}
 		for _, a := range all {
 			if own, selected := snapshot.Assignments[a.Node]; selected {
 				snapshot.Assignments[a.Node] = append(own, a)
 			}
 		}
-		return all, err
+		return all, nil
 	})
 	return snapshot, err
 }

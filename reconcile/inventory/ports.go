@@ -44,9 +44,12 @@ func (i *Inventory) IssueJoinToken(ctx context.Context, tx pgx.Tx, in api.NodeIn
 // listNodeLabels exposes each node's labels to IAM, so that grants can be scoped by label.
 func listNodeLabels(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
 	nodes, err := Nodes(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
 	all := make([]extension.Projected, len(nodes))
 	for i, node := range nodes {
 		all[i] = extension.Projected{Resource: extension.Resource{Type: "node", ID: node.Name}, Labels: node.Labels}
 	}
-	return all, err
+	return all, nil
 }

@@ -89,24 +89,30 @@ func Registries(ctx context.Context, q Queryer) ([]Registry, error) {
 // RegistryInUse returns the active registry, which declarations point to, or nil if there is none yet.
 func RegistryInUse(ctx context.Context, q Queryer) (*Registry, error) {
 	registries, err := Registries(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	for _, r := range registries {
 		if r.InUse {
-			return &r, err
+			return &r, nil
 		}
 	}
-	return nil, err
+	return nil, nil
 }
 
 // RegistryOf returns the registry that runs on a node, or nil. If node is "", it returns the registry that
 // the installer started.
 func RegistryOf(ctx context.Context, q Queryer, node string) (*Registry, error) {
 	registries, err := Registries(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	for _, r := range registries {
 		if r.Node == node {
-			return &r, err
+			return &r, nil
 		}
 	}
-	return nil, err
+	return nil, nil
 }
 
 // PutRegistry creates or updates a registry. The first registry becomes active; after that only [UseRegistry]

@@ -92,6 +92,9 @@ func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, me
 		return nil, err
 	}
 	here, err := AssignmentsOf(ctx, tx, node)
+	if err != nil {
+		return nil, err
+	}
 	moves := map[string]bool{}
 	for _, a := range here {
 		moves[a.Module] = a.Origin == OriginPlacer || isProviderForAnyConsumer(mesh, a, absent)
@@ -112,7 +115,7 @@ func relocatableModules(ctx context.Context, c *extension.Context, tx pgx.Tx, me
 		}
 	}
 	maps.DeleteFunc(moves, func(_ string, moving bool) bool { return !moving })
-	return moves, err
+	return moves, nil
 }
 
 func providesServiceToWholeMesh(provider compose.Manifest, provision string) bool {

@@ -68,6 +68,9 @@ func Extension(approvals int) extension.Extension {
 func checkPendingBatches(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
 		pending, err := readBatches(ctx, tx, `WHERE b.state = 'pending' ORDER BY b.created`)
+		if err != nil {
+			return err
+		}
 		for _, b := range pending {
 			findings = append(findings, api.Finding{
 				Check: "batch.waits", Severity: extension.SeverityInfo,
@@ -75,7 +78,7 @@ func checkPendingBatches(ctx context.Context, c *extension.Context) (findings []
 				Fix:     "mesh batch approve " + b.ID,
 			})
 		}
-		return err
+		return nil
 	})
 	return findings, err
 }

@@ -25,9 +25,12 @@ const attachmentCopyTimeout = 10 * time.Second
 // receives a new declaration.
 func (r *Registries) copyPublishedModule(ctx context.Context, run *extension.Run, module string) (string, error) {
 	known, err := inventory.Registries(ctx, run.Store)
+	if err != nil {
+		return "", err
+	}
 	at := slices.IndexFunc(known, func(r inventory.Registry) bool { return r.InUse })
-	if err != nil || at < 0 || len(known) == 1 {
-		return extension.Done, err
+	if at < 0 || len(known) == 1 {
+		return extension.Done, nil
 	}
 	manifests, err := inventory.Manifests(ctx, run.Store)
 	if err != nil {

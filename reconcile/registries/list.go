@@ -40,12 +40,15 @@ func listRegistries(ctx context.Context, c *extension.Context, q inventory.Query
 
 func findRegistry(ctx context.Context, c *extension.Context, q inventory.Queryer, node string) (api.Registry, error) {
 	registries, err := listRegistries(ctx, c, q)
+	if err != nil {
+		return api.Registry{}, err
+	}
 	for _, r := range registries {
 		if r.Node == node {
-			return r, err
+			return r, nil
 		}
 	}
-	return api.Registry{}, err
+	return api.Registry{}, nil
 }
 
 // copyRow is a row of mesh.registry_copies.

@@ -104,12 +104,15 @@ func createImageMapping(ctx context.Context, client *registry.Client, in api.Ima
 
 func listImageMappings(ctx context.Context, client *registry.Client, _ api.None) (api.ImageMappingsOut, error) {
 	mappings, err := client.Mappings(ctx)
+	if err != nil {
+		return api.ImageMappingsOut{}, err
+	}
 	out := api.ImageMappingsOut{Mappings: []api.ImageMapping{}}
 	for _, mapping := range mappings {
 		out.Mappings = append(out.Mappings, api.ImageMapping(mapping))
 	}
 	slices.SortFunc(out.Mappings, func(a, b api.ImageMapping) int { return strings.Compare(a.Name, b.Name) })
-	return out, err
+	return out, nil
 }
 
 func deleteImageMapping(ctx context.Context, client *registry.Client, in api.ImageRef) (api.None, error) {

@@ -63,8 +63,11 @@ func (r *Registries) sendRevocationsTo(ctx context.Context, target inventory.Reg
 
 func checkRevocations(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
 	nodes, err := inventory.UnsentRevocations(ctx, c.Store, 3*revokeInterval)
-	if len(nodes) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(nodes) == 0 {
+		return nil, nil
 	}
 	return []api.Finding{{
 		Check: "registry.revocations", Severity: extension.SeverityWarning,

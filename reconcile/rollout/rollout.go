@@ -67,13 +67,16 @@ func Extension() extension.Extension {
 		SelfCheck: func(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 			err = c.Transact(ctx, func(tx pgx.Tx) error {
 				paused, err := queryRollouts(ctx, tx, `WHERE state = 'paused' ORDER BY created`)
+				if err != nil {
+					return err
+				}
 				for _, r := range paused {
 					findings = append(findings, api.Finding{
 						Check: "rollout.paused", Event: "rollout.paused", Severity: extension.SeverityWarning,
 						Message: "rollout " + r.ID + " is paused: " + r.Message, Fix: "mesh rollout resume " + r.ID,
 					})
 				}
-				return err
+				return nil
 			})
 			return findings, err
 		},

@@ -125,9 +125,12 @@ func withMembers(ctx context.Context, q inventory.Queryer, nodes []string) ([]st
 		return nodes, nil
 	}
 	members, err := inventory.AssignmentsTo(ctx, q, dbcluster.Module)
+	if err != nil {
+		return nil, err
+	}
 	nodes = slices.Delete(nodes, i, i+1)
 	for _, a := range members {
 		nodes = append(nodes, a.Node)
 	}
-	return nodes, err
+	return nodes, nil
 }

@@ -115,6 +115,9 @@ func readCurrentConfig(ctx context.Context, q extension.Queryer, in api.ConfigRe
 
 func (s *Secrets) listConfig(ctx context.Context, c *extension.MethodContext, in api.ConfigRef) (api.Config, error) {
 	mesh, config, err := readCurrentConfig(ctx, c.Tx, in)
+	if err != nil {
+		return api.Config{}, err
+	}
 	out := api.Config{Variables: []api.ConfigVariable{}}
 	names, document := slices.Sorted(maps.Keys(config)), mesh.Manifests[in.Module].Document
 	unused := slices.DeleteFunc(compose.UnusedVariables(document, names), func(name string) bool {
@@ -131,7 +134,7 @@ func (s *Secrets) listConfig(ctx context.Context, c *extension.MethodContext, in
 		}
 		out.Variables = append(out.Variables, v)
 	}
-	if err == nil && !in.Previews && s.config.DeployedConfigs != nil {
+	if !in.Previews && s.config.DeployedConfigs != nil {
 		err = s.markPendingChanges(ctx, c.Tx, in.Module, config, &out)
 	}
 	return out, err

@@ -138,8 +138,11 @@ func (s *Secrets) sealNewLogin(
 		return err
 	}
 	sealed, err := s.sealAsJSON(provider, binding.Module, "grant."+binding.Provision+"."+consumer+"."+recipient.node, row.version, grant)
+	if err != nil {
+		return err
+	}
 	row.grant = &sealed
-	return err
+	return nil
 }
 
 func grantWishes(b compose.Binding) map[string]string {

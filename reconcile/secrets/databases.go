@@ -110,6 +110,9 @@ func checkDatabases(ctx context.Context, c *extension.Context) ([]api.Finding, e
 		})
 	}
 	superseded, err := moduledata.Superseded(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
 	for _, d := range superseded {
 		if _, err := supersededDatabases(ctx, c.Store, d.Module); errors.As(err, new(*api.Error)) {
 			continue // it may be the module's only good copy
@@ -122,5 +125,5 @@ func checkDatabases(ctx context.Context, c *extension.Context) ([]api.Finding, e
 			Fix: moduledata.AdviseDeletion(d.LaterUse, node, "mesh database drop "+d.Module+" --superseded"),
 		})
 	}
-	return findings, err
+	return findings, nil
 }

@@ -76,8 +76,11 @@ func dropDatabases(ctx context.Context, c *extension.MethodContext, in api.Datab
 // dropDatabase does nothing if there is no [DropCommand].
 func dropDatabase(ctx context.Context, c *extension.MethodContext, mesh compose.Mesh, d compose.Database, dryRun bool) (deleted bool, err error) {
 	drop, err := DropCommand(ctx, c.Store, mesh, d)
-	if drop == nil {
+	if err != nil {
 		return false, err
+	}
+	if drop == nil {
+		return false, nil
 	}
 	if dryRun {
 		return true, nil
@@ -114,19 +117,25 @@ func DropCommand(ctx context.Context, q extension.Queryer, mesh compose.Mesh, d 
 // supersededDatabases fails while one of them may be the module's only good copy.
 func supersededDatabases(ctx context.Context, q extension.Queryer, module string) (databases []compose.Database, err error) {
 	conflicts, err := moduledata.ReadConflicts(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	if conflict := conflicts.Of(module); conflict != nil {
 		return nil, conflict.Refusal()
 	}
-	if err := cmp.Or(err, inventory.CheckDataComplete(ctx, q, module)); err != nil {
+	if err := inventory.CheckDataComplete(ctx, q, module); err != nil {
 		return nil, err
 	}
 	all, err := moduledata.Superseded(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	for _, d := range all {
 		if provider, node, _ := strings.Cut(d.Provider, "@"); d.Module == module {
 			databases = append(databases, compose.Database{Module: module, Provision: d.Provision, Provider: provider, Node: node, Name: d.Name})
 		}
 	}
-	return databases, err
+	return databases, nil
 }
 
 func checkDroppable(mesh compose.Mesh, module string) error {

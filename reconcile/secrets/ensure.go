@@ -129,10 +129,13 @@ type nodeSecrets struct {
 func (n *nodeSecrets) ensureOwnSecret(ctx context.Context, module, name string, declared schema.OwnSecret) error {
 	if declared.Shared {
 		secret, err := n.ensureSharedSecret(ctx, module, name, declared)
+		if err != nil {
+			return err
+		}
 		if secret != nil {
 			n.shared = append(n.shared, *secret)
 		}
-		return err
+		return nil
 	}
 	if declared.Given {
 		return nil
@@ -182,12 +185,15 @@ func (n *nodeSecrets) queueDeletingUnusedCredentials(batch *pgx.Batch) {
 DELETE FROM mesh.credentials WHERE node = $1 AND NOT (consumer || ' ' || provision = ANY(coalesce($2::text[], '{}')))
 RETURNING provider_node`, n.recipient.node, slices.Sorted(maps.Keys(n.usedCredentials))).Query(func(rows pgx.Rows) error {
 		providers, err := pgx.CollectRows(rows, pgx.RowTo[string])
+		if err != nil {
+			return err
+		}
 		for _, provider := range providers {
 			if provider != "" {
 				n.stale[provider] = true
 			}
 		}
-		return err
+		return nil
 	})
 }
 
@@ -213,7 +219,10 @@ WHERE node = $1 ORDER BY consumer, provision`, node).Query(func(rows pgx.Rows) (
 	})
 	batch.Queue(grantsSQL(`= $1`), node).Query(func(rows pgx.Rows) error {
 		byNode, err := collectGrants(rows)
+		if err != nil {
+			return err
+		}
 		result.Grants = byNode[node]
-		return err
+		return nil
 	})
 }

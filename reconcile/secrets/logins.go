@@ -106,12 +106,15 @@ func ReplacedGrantsInUse(ctx context.Context, tx pgx.Tx, nodes []string) (map[st
 	cluster := ids[dbcluster.AllMembers]
 	delete(ids, dbcluster.AllMembers)
 	members, err := withMembers(ctx, tx, []string{dbcluster.AllMembers})
+	if err != nil {
+		return nil, err
+	}
 	for _, member := range members {
 		if len(cluster) > 0 && slices.Contains(nodes, member) {
 			ids[member] = append(ids[member], cluster...)
 		}
 	}
-	return ids, err
+	return ids, nil
 }
 
 // adoptCredentials records the logins and per-node databases of the credentials that an earlier release has

@@ -103,11 +103,14 @@ func (n *nodeSecrets) copyPreviewsValue(ctx context.Context, mesh compose.Mesh, 
 		return nil
 	}
 	nodes, hasValue, err := findGivenValues(ctx, n.tx, module, name)
+	if err != nil {
+		return err
+	}
 	if !declared.Shared {
 		hasValue = slices.Contains(nodes, n.recipient.node)
 	}
-	if err != nil || hasValue {
-		return err
+	if hasValue {
+		return nil
 	}
 	value, err := n.readPreviewsValue(ctx, n.tx, previewsKey(base, name))
 	switch {

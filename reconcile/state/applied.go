@@ -65,11 +65,14 @@ func (a appliedState) envFilesOf(mesh *schema.Mesh) ([]schema.MeshEnvFile, error
 // updatedEnvFiles returns the formats to record after applying file. The files that it does not use keep theirs.
 func (a appliedState) updatedEnvFiles(file *schema.Mesh) ([]schema.MeshEnvFile, error) {
 	replaced, others, err := a.splitEnvFiles(file)
+	if err != nil {
+		return nil, err
+	}
 	formats := slices.Concat(others, file.EnvFiles)
 	if len(replaced) > 0 {
 		formats = orEmpty(formats) // nil would leave the record as it is
 	}
-	return formats, err
+	return formats, nil
 }
 
 func (a appliedState) splitEnvFiles(mesh *schema.Mesh) (used, others []schema.MeshEnvFile, _ error) {

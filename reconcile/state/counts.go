@@ -51,10 +51,13 @@ func removeCount(ctx context.Context, c *extension.MethodContext, entry schema.M
 // readOtherCounts returns the counts of the entry's module, without its container.
 func readOtherCounts(ctx context.Context, tx pgx.Tx, entry schema.MeshCount) (api.ContainerCounts, error) {
 	stored, err := inventory.Counts(ctx, tx, entry.Module)
+	if err != nil {
+		return api.ContainerCounts{}, err
+	}
 	others := api.ContainerCounts{Copies: map[string]int{}, Sharing: without(stored.Sharing, []string{entry.Container})}
 	maps.Copy(others.Copies, stored.Copies)
 	delete(others.Copies, entry.Container)
-	return others, err
+	return others, nil
 }
 
 // checkScalable accepts any container of a module that has no build yet. Composition checks ports and volumes.
@@ -86,12 +89,15 @@ func checkScalable(ctx context.Context, tx pgx.Tx, entry schema.MeshCount) error
 
 func (s *snapshot) readCounts(ctx context.Context, tx pgx.Tx) error {
 	all, err := inventory.AllCounts(ctx, tx)
+	if err != nil {
+		return err
+	}
 	for module, counts := range all {
 		for container, count := range counts.Copies {
 			s.counts = append(s.counts, schema.MeshCount{Module: module, Container: container, Count: count, ShareVolumes: slices.Contains(counts.Sharing, container)})
 		}
 	}
-	return err
+	return nil
 }
 
 func (d *changeSet) diffCounts(current, wanted []schema.MeshCount) {

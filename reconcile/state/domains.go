@@ -28,6 +28,9 @@ var domains = list[schema.MeshDomain]{
 // readDomains omits the default host names, which Mesh chooses.
 func (s *snapshot) readDomains(ctx context.Context, tx pgx.Tx) error {
 	all, err := inventory.Domains(ctx, tx)
+	if err != nil {
+		return err
+	}
 	if s.defaultDomain = all.Default; all.Default == "localhost" {
 		s.defaultDomain = ""
 	}
@@ -36,7 +39,7 @@ func (s *snapshot) readDomains(ctx context.Context, tx pgx.Tx) error {
 			s.domains = append(s.domains, schema.MeshDomain{Host: d.Host, Module: d.Module, Container: d.Container, Redirect: d.Redirect})
 		}
 	}
-	return err
+	return nil
 }
 
 func (d *changeSet) diffDomains(current snapshot, wanted schema.Mesh) {

@@ -39,6 +39,9 @@ func putEnvironment(ctx context.Context, c *extension.MethodContext, e schema.Me
 // readEnvironments also lists the modules of previews, which come and go with their branches.
 func (s *snapshot) readEnvironments(ctx context.Context, tx pgx.Tx) error {
 	all, err := inventory.Environments(ctx, tx)
+	if err != nil {
+		return err
+	}
 	for _, e := range all {
 		if e.Preview || e.Removed {
 			s.transient = append(s.transient, e.Modules...)
@@ -50,7 +53,7 @@ func (s *snapshot) readEnvironments(ctx context.Context, tx pgx.Tx) error {
 		}
 		s.environments = append(s.environments, entry)
 	}
-	return err
+	return nil
 }
 
 // withoutTransient hides the entries of previews' modules, so that they are neither exported nor pruned. A

@@ -26,11 +26,14 @@ var sharedHosts = list[schema.MeshSharedHost]{
 
 func (s *snapshot) readIngress(ctx context.Context, tx pgx.Tx) error {
 	settings, err := routing.Settings(ctx, tx)
+	if err != nil {
+		return err
+	}
 	for _, h := range settings.SharedHosts {
 		s.sharedHosts = append(s.sharedHosts, schema.MeshSharedHost(h))
 	}
 	s.acme = (*schema.MeshACME)(settings.ACME)
-	return err
+	return nil
 }
 
 func (d *changeSet) diffSharedHosts(current, wanted []schema.MeshSharedHost) {

@@ -160,10 +160,13 @@ func (d listDiff[E]) addUnlisted(ctx context.Context, entry E) error {
 		return nil
 	}
 	readable, err := d.view.allows(ctx, d.readAction, change.Module)
+	if err != nil {
+		return err
+	}
 	if readable {
 		d.changes.managed.kept = append(d.changes.managed.kept, change)
 	}
-	return err
+	return nil
 }
 
 // record updates the applied state after the writes. An entry that the file has dropped stays managed while it exists.

@@ -54,10 +54,13 @@ func (s *snapshot) readPoolsAndQuotas(ctx context.Context, tx pgx.Tx) error {
 		}
 	}
 	limits, err := capacity.Quotas(ctx, tx)
+	if err != nil {
+		return err
+	}
 	for _, q := range limits {
 		s.quotas = append(s.quotas, schema.MeshQuota{Tenant: q.Tenant, Limits: q.Limits})
 	}
-	return err
+	return nil
 }
 
 func isDefaultPool(p schema.MeshPool) bool { return p.Name == schema.DefaultPool }

@@ -140,11 +140,14 @@ func applyMeshJSON(ctx context.Context, c *extension.MethodContext, desired *doc
 	}
 	out.Notes = append(out.Notes, w.notes...)
 	recorded, err := v.applied.store(ctx, c.Tx, desired.Mesh)
+	if err != nil {
+		return api.StateOut{}, err
+	}
 	out.Unrecorded = dryRun && recorded && v.mayApply
 	if !dryRun {
 		out.Encrypted = nil
 	}
-	return out, err
+	return out, nil
 }
 
 func describePlan(ctx context.Context, v *view, desired *document, changes changeSet, prune bool) (api.StateOut, error) {

@@ -45,6 +45,9 @@ func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) 
 	nodes := map[string][]string{}
 	shared := mesh.Shared()
 	recorded, err := inventory.Assignments(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
 	for _, a := range recorded {
 		// Skip a module that was added as a dependency and serves only its own node. Such a module follows
 		// its consumer from node to node, so the next loop recomputes its location.
@@ -57,7 +60,7 @@ func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) 
 			nodes[a.Module] = append(nodes[a.Module], a.Node)
 		}
 	}
-	return nodes, err
+	return nodes, nil
 }
 
 // refuseStatefulMoves returns an error if a stateful module was moved to another node, which would leave its

@@ -35,13 +35,16 @@ func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, erro
 	}
 	return out, c.Transact(ctx, func(tx pgx.Tx) error {
 		changes, err := compareWith(ctx, &extension.MethodContext{Context: c, Tx: tx, Caller: unrestricted("")}, desired)
+		if err != nil {
+			return err
+		}
 		out.Differences = len(changes.summary) + len(changes.managed.waiting)
 		for _, change := range changes.summary {
 			if change.Action == api.StateRemove {
 				out.Removals++
 			}
 		}
-		return err
+		return nil
 	})
 }
 
@@ -62,9 +65,12 @@ func listDifferences(ctx context.Context, c *extension.MethodContext, _ api.None
 		return out, err
 	}
 	changes, err := compareWith(ctx, c, desired)
+	if err != nil {
+		return api.StateOut{}, err
+	}
 	out.Commit = desired.commit
 	out.Changes = extension.KeepModules(c.Scope, changes.summary, func(change api.StateChange) string { return change.Module })
-	return out, err
+	return out, nil
 }
 
 // checkWatchedMeshJSON warns if the mesh.json in the repository selected by `mesh repo state` is unusable.

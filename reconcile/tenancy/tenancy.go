@@ -52,6 +52,9 @@ func ExtensionWith(describe func(context.Context, pgx.Tx, *api.Tenant) error) ex
 			return []extension.Method{
 				extension.Handle(api.TenantList, extension.Options{}, func(ctx context.Context, c *mc, _ api.None) (api.TenantListOut, error) {
 					tenants, err := readTenants(ctx, c.Tx, "")
+					if err != nil {
+						return api.TenantListOut{}, err
+					}
 					for i := 0; err == nil && i < len(tenants); i++ {
 						if tenants[i].State == api.TenantDeleted {
 							err = describe(ctx, c.Tx, &tenants[i])
@@ -74,11 +77,14 @@ func ExtensionWith(describe func(context.Context, pgx.Tx, *api.Tenant) error) ex
 		}},
 		Projected: func(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]extension.Projected, error) {
 			tenants, err := readTenants(ctx, tx, "")
+			if err != nil {
+				return nil, err
+			}
 			rows := make([]extension.Projected, len(tenants))
 			for i, t := range tenants {
 				rows[i] = rowDisablingTenantGrants(t.Name)
 			}
-			return rows, err
+			return rows, nil
 		},
 		Catalog: extension.Catalog{Actions: []string{api.TenantList.Action, api.TenantDelete.Action}},
 	}

@@ -62,11 +62,14 @@ func (u s3Usage) markUsed(ctx context.Context, digests []string) error {
 func (u s3Usage) waitForClaims(ctx context.Context, digests []string, mark string) error {
 	for start := time.Now(); ; {
 		claims, err := u.bucket.files(ctx, deletingDir)
+		if err != nil {
+			return err
+		}
 		claims = slices.DeleteFunc(claims, func(claim driver.FileInfo) bool {
 			return !slices.ContainsFunc(digests, func(digest string) bool { return strings.HasPrefix(claim.Path(), markerPrefix(deletingDir, digest)) })
 		})
-		if err != nil || len(claims) == 0 {
-			return err
+		if len(claims) == 0 {
+			return nil
 		}
 		marked, err := u.bucket.Stat(ctx, mark)
 		if err != nil {

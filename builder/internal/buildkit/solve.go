@@ -78,8 +78,11 @@ func (b *Build) submitGraphs(ctx context.Context, c gateway.Client) (*gateway.Re
 		exported.Platforms = append(exported.Platforms, exptypes.Platform{ID: id, Platform: t.platform})
 	}
 	data, err := json.Marshal(exported)
+	if err != nil {
+		return nil, err
+	}
 	result.AddMeta(exptypes.ExporterPlatformsKey, data)
-	return result, err
+	return result, nil
 }
 
 func classifyBuildError(ctx context.Context, err error, log *progressLogger) error {

@@ -220,6 +220,9 @@ func (c converter) moveIn(dir, version string) error {
 // dataEntries lists the names in a directory that belong to one version.
 func (c converter) dataEntries(dir string) (names []string, _ error) {
 	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
 	for _, entry := range entries {
 		switch name := entry.Name(); name {
 		case workDirectory, c.versionFile, provider.LockFile, "lost+found":
@@ -227,7 +230,7 @@ func (c converter) dataEntries(dir string) (names []string, _ error) {
 			names = append(names, name)
 		}
 	}
-	return names, err
+	return names, nil
 }
 
 func (c converter) moveEntries(from, to string) error {

@@ -49,8 +49,11 @@ func (in *Installation) readInstallationFiles() (backup.Installation, error) {
 	installation := backup.Installation{Node: in.Node, Address: in.Address, Files: map[string][]byte{}, Identity: map[string][]byte{}}
 	read := func(name string, into map[string][]byte, as string) error {
 		text, err := os.ReadFile(name)
+		if err != nil {
+			return err
+		}
 		into[as] = text
-		return err
+		return nil
 	}
 	err := filepath.WalkDir(l.KeyFile(""), func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {

@@ -217,8 +217,11 @@ func (s *keySwitch) oldKeys() (old reconcile.OldKeys, err error) {
 	}
 	old.Config.Database = databases.Superuser
 	identity, err := host.LoadIdentity(s.Layout().Host())
+	if err != nil {
+		return reconcile.OldKeys{}, err
+	}
 	old.SealingKey = identity.Sealing
-	return old, err
+	return old, nil
 }
 
 func (s *keySwitch) replaceCatalogueKey(ctx context.Context, tx pgx.Tx) error {

@@ -99,12 +99,15 @@ func (r *restorer) printMissingArtifacts(ctx context.Context) error {
 		}
 	}
 	check, err := api.SystemSelfCheck.Do(ctx, client, api.None{})
+	if err != nil {
+		return err
+	}
 	for _, finding := range check.Findings {
 		if finding.Check == backup.CheckMissingPin {
 			fmt.Fprintf(r.Out, "missing   %s: %s\n", finding.Message, finding.Fix)
 		}
 	}
-	return err
+	return nil
 }
 
 func moduleNames(modules []archive.Module) []string {

@@ -37,9 +37,12 @@ func (f *Foundation) CreateBrokerAccounts(ctx context.Context) error {
 // ControllerBrokerConfig returns the configuration with which the installer connects as the controller.
 func (f *Foundation) ControllerBrokerConfig() (bus.Config, error) {
 	credential, err := f.BrokerCredential(ControllerAccount, f.Keys.ControllerAccount)
+	if err != nil {
+		return bus.Config{}, err
+	}
 	config := bus.NewConfig(credential)
 	config.Name = "genesis"
-	return config, err
+	return config, nil
 }
 
 // BrokerCredential returns the credential with which an account connects to the broker.

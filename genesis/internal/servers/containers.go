@@ -82,6 +82,9 @@ func (f containerFoundation) foundationSecrets() ([]reconcile.GivenSecret, error
 		return nil, err
 	}
 	s3, err := json.Marshal(f.External.S3)
+	if err != nil {
+		return nil, err
+	}
 	secrets := []reconcile.GivenSecret{
 		{Module: "registry", Name: "certificate", Value: registryCertificate},
 		{Module: "registry", Name: "certificate-key", Value: registryKey},
@@ -92,7 +95,7 @@ func (f containerFoundation) foundationSecrets() ([]reconcile.GivenSecret, error
 		{Module: "broker", Name: "certificate-key", Value: brokerKey},
 		{Module: "broker", Name: "admin", Value: []byte("RABBITMQ_DEFAULT_PASS=" + f.Keys.BrokerAdmin + "\n")},
 	}
-	return slices.DeleteFunc(secrets, func(s reconcile.GivenSecret) bool { return !slices.Contains(f.Modules(), s.Module) }), err
+	return slices.DeleteFunc(secrets, func(s reconcile.GivenSecret) bool { return !slices.Contains(f.Modules(), s.Module) }), nil
 }
 
 // Declaration returns a declaration that runs PostgreSQL, the broker and the registry as modules. It is

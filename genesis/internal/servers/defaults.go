@@ -16,6 +16,9 @@ func (f containerFoundation) applySafeDefaults(input *compose.Input, seal func(m
 		return err
 	}
 	sealed, err := seal("postgres", "secret.tls", slices.Concat(certificate, key))
+	if err != nil {
+		return err
+	}
 	input.Secrets = append(input.Secrets, compose.Secret{Module: "postgres", Name: "tls", Sealed: sealed})
-	return err
+	return nil
 }

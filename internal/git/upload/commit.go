@@ -61,9 +61,12 @@ func (c Commit) write(archive io.Reader, store objectWriter) (plumbing.Hash, err
 	root := &directory{}
 	err := Walk(archive, func(header *tar.Header, content io.Reader) error {
 		hash, err := store(plumbing.BlobObject, header.Size, content)
+		if err != nil {
+			return err
+		}
 		parent := root.descend(path.Dir(header.Name))
 		parent.files = append(parent.files, object.TreeEntry{Name: path.Base(header.Name), Mode: modeOf(header), Hash: hash})
-		return err
+		return nil
 	})
 	if err != nil {
 		return plumbing.ZeroHash, err

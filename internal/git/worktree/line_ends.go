@@ -67,10 +67,13 @@ func (t *Tree) normalizeFile(ctx context.Context, file File, indexed string, isT
 		}
 	}
 	stored, err := t.repository.readBlob(ctx, indexed)
-	if bytes.Contains(stored, crlf) && !isBinary(stored) {
-		return file, err
+	if err != nil {
+		return File{}, err
 	}
-	return converted, err
+	if bytes.Contains(stored, crlf) && !isBinary(stored) {
+		return file, nil
+	}
+	return converted, nil
 }
 
 // isBinary applies git's test: a NUL, a CR without LF, or more than one control character in 128.

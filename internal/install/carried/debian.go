@@ -54,8 +54,11 @@ func (t imageFiles) addPackageFile(name string) error {
 		return t.addLocalFile(name)
 	}
 	to, err := os.Readlink(t.system.localPath(name))
+	if err != nil {
+		return err
+	}
 	t.addLink(mergedUsrPath(name), to)
-	return err
+	return nil
 }
 
 // installedPackagesWithDependencies returns the named packages and their transitive dependencies, omitting

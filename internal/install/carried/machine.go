@@ -32,8 +32,11 @@ func (t imageFiles) addLocalDir(root string, skip func(base string) bool) ([]str
 			return nil
 		case d.Type()&fs.ModeSymlink != 0 && isDirectory(local):
 			to, err := os.Readlink(local)
+			if err != nil {
+				return err
+			}
 			t.addLink(name, to)
-			return err
+			return nil
 		}
 		if isELFExecutableOrLibrary(local) {
 			programs = append(programs, name)

@@ -87,13 +87,19 @@ func (s System) findDirectory(pattern string) (string, error) {
 func (s System) goInstallation(ctx context.Context) (root, version string, err error) {
 	if s.Root == "" {
 		out, err := commandOutput(ctx, "go", "env", "GOROOT", "GOVERSION")
+		if err != nil {
+			return "", "", err
+		}
 		root, version, _ = strings.Cut(strings.TrimSpace(out), "\n")
-		return root, version, err
+		return root, version, nil
 	}
 	root = s.localPath("/" + imageGoRoot)
 	text, err := os.ReadFile(filepath.Join(root, "VERSION"))
+	if err != nil {
+		return "", "", err
+	}
 	version, _, _ = strings.Cut(string(text), "\n")
-	return root, version, err
+	return root, version, nil
 }
 
 // linkedFiles returns the dynamic loader and the shared libraries that the programs need, directly or not. Unlike ldd,

@@ -289,8 +289,11 @@ func readSmallFile(path string) (string, error) {
 	}
 	defer file.Close()
 	text, err := io.ReadAll(io.LimitReader(file, maxFileSize+1))
+	if err != nil {
+		return "", err
+	}
 	if len(text) > maxFileSize {
 		return "", fmt.Errorf("%s is larger than %d KiB", path, maxFileSize>>10)
 	}
-	return string(text), err
+	return string(text), nil
 }

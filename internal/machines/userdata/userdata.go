@@ -109,8 +109,11 @@ func fill(text string, lookUp func(schema.Reference) ([]byte, error)) (string, e
 			return nil
 		}
 		filled, err := t.fillPart(f, part)
+		if err != nil {
+			return err
+		}
 		result = strings.Replace(result, part, filled, 1)
-		return err
+		return nil
 	})
 	if err == nil && strings.Contains(result, t.prefix) {
 		err = errors.New("a reference cannot be in a MIME header, an encoded part or a YAML anchor")

@@ -20,10 +20,13 @@ var KeepAlive = net.KeepAliveConfig{Enable: true, Idle: 4 * time.Second, Interva
 func Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: DeadAfter, KeepAliveConfig: KeepAlive}
 	conn, err := dialer.DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
 	if tcp, ok := conn.(*net.TCPConn); ok && !tcp.RemoteAddr().(*net.TCPAddr).IP.IsLoopback() {
 		limitUnacknowledged(tcp, DeadAfter)
 	}
-	return conn, err
+	return conn, nil
 }
 
 // DialTLS is like [Dial], and completes a TLS handshake.

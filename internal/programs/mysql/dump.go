@@ -33,8 +33,14 @@ func (t tool) Dump(ctx context.Context, database string, to io.Writer) error {
 
 // listViews separates the views that use a missing table or column. Those have no columns, and can be neither dumped nor created.
 func (t tool) listViews(ctx context.Context, database string) (working, broken []string, err error) {
-	views, viewsErr := t.names(ctx, "TABLE_NAME", "information_schema.VIEWS WHERE "+equals("TABLE_SCHEMA", database))
+	views, err := t.names(ctx, "TABLE_NAME", "information_schema.VIEWS WHERE "+equals("TABLE_SCHEMA", database))
+	if err != nil {
+		return nil, nil, err
+	}
 	withColumns, err := t.names(ctx, "TABLE_NAME", "information_schema.COLUMNS WHERE ORDINAL_POSITION = 1 AND "+equals("TABLE_SCHEMA", database))
+	if err != nil {
+		return nil, nil, err
+	}
 	for _, view := range views {
 		if slices.Contains(withColumns, view) {
 			working = append(working, view)
@@ -42,7 +48,7 @@ func (t tool) listViews(ctx context.Context, database string) (working, broken [
 			broken = append(broken, view)
 		}
 	}
-	return working, broken, errors.Join(viewsErr, err)
+	return working, broken, nil
 }
 
 func ignoreTables(database string, tables []string) (args []string) {

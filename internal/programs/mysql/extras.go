@@ -9,10 +9,13 @@ import (
 // Extras returns the full names of a database's extra ones.
 func (c client) Extras(ctx context.Context, main string) (names []string, _ error) {
 	all, err := c.query(ctx, "SHOW DATABASES")
+	if err != nil {
+		return nil, err
+	}
 	for _, extra := range grants.ExtrasOf(main, all...) {
 		names = append(names, grants.ExtraName(main, extra))
 	}
-	return names, err
+	return names, nil
 }
 
 // CreateExtra also gives the logins access, because a restore starts the module before the provider's next pass.

@@ -162,8 +162,11 @@ func runTool(ctx context.Context, tool Tool, args []string) error {
 	switch extras, supported := tool.(ExtrasTool); {
 	case supported && args[0] == databasetool.Extras && len(args) == 2:
 		names, err := extras.Extras(ctx, args[1])
+		if err != nil {
+			return err
+		}
 		fmt.Println(strings.Join(names, "\n"))
-		return err
+		return nil
 	case supported && args[0] == databasetool.DropExtra && namesExtra:
 		return extras.DropExtra(ctx, args[2])
 	case supported && args[0] == databasetool.CreateExtra && namesExtra:

@@ -50,10 +50,13 @@ func openDatabase(data, name string) (database, error) {
 
 func listDatabases(data string) (names []string, err error) {
 	found, err := filepath.Glob(database{data: data, name: "*"}.path("identity.json"))
+	if err != nil {
+		return nil, err
+	}
 	for _, file := range found {
 		names = append(names, filepath.Base(filepath.Dir(file)))
 	}
-	return names, err
+	return names, nil
 }
 
 func createDatabase(data, name string) error {

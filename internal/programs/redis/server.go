@@ -88,12 +88,15 @@ func (s *server) stopInstances() {
 // Databases also starts their servers, so that a database without a login can be dumped.
 func (s *server) Databases(context.Context) ([]string, error) {
 	names, err := listDatabases(s.data)
+	if err != nil {
+		return nil, err
+	}
 	for _, name := range names {
 		if _, err := s.ensureInstance(name); err != nil {
 			s.log.Error("failed to start the server", "database", name, "error", err)
 		}
 	}
-	return names, err
+	return names, nil
 }
 
 func (s *server) ensureInstance(name string) (*instance, error) {

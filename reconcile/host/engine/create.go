@@ -290,8 +290,11 @@ func (e *Engine) RemoveNetworks(ctx context.Context, labels map[string]string, k
 // Docker itself protects only those of running containers.
 func (e *Engine) PruneNetworks(ctx context.Context, labels map[string]string, keepNames map[string]bool) (removed []string, err error) {
 	networks, err := e.listNetworksExcept(ctx, labels, keepNames)
-	if len(networks) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(networks) == 0 {
+		return nil, nil
 	}
 	e.attaching.Lock()
 	defer e.attaching.Unlock()

@@ -24,10 +24,13 @@ func isForeignBridge(name string) bool {
 
 func interfaceNames() (names []string, err error) {
 	interfaces, err := net.Interfaces()
+	if err != nil {
+		return nil, err
+	}
 	for _, each := range interfaces {
 		names = append(names, each.Name)
 	}
-	return names, err
+	return names, nil
 }
 
 // Destination is a port of this machine that its containers need.

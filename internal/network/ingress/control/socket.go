@@ -160,8 +160,11 @@ func receive(conn *net.UnixConn, message any, limit int) (fds []int, err error) 
 		return nil, err
 	}
 	attached, err := syscall.ParseSocketControlMessage(oob[:oobn])
-	if len(attached) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(attached) == 0 {
+		return nil, nil
 	}
 	return syscall.ParseUnixRights(&attached[0])
 }

@@ -82,10 +82,11 @@ func (a *agent) openInspected(in netboot.EraseIn) (disks []*os.File, _ error) {
 // openDisk opens the only disk with a serial number for writing.
 func (m machine) openDisk(want netboot.Disk) (*os.File, error) {
 	disks, err := m.disks()
+	if err != nil {
+		return nil, err
+	}
 	disks = slices.DeleteFunc(disks, func(d api.HardwareDisk) bool { return d.Serial == "" || d.Serial != want.Serial })
 	switch {
-	case err != nil:
-		return nil, err
 	case len(disks) != 1:
 		return nil, fmt.Errorf("%d disks have the serial number %q", len(disks), want.Serial)
 	case disks[0].Size != want.Size:

@@ -104,6 +104,9 @@ func (m machine) devices(dir string) (names []string, _ error) {
 // serial number or content, such as a BMC's virtual drives. Hot-plug bays make ordinary disks removable too.
 func (m machine) disks() ([]api.HardwareDisk, error) {
 	names, err := m.devices("sys/block")
+	if err != nil {
+		return nil, err
+	}
 	disks := []api.HardwareDisk{}
 	for _, name := range names {
 		attribute := func(file string) string { return m.text("sys/block", name, file) }
@@ -117,7 +120,7 @@ func (m machine) disks() ([]api.HardwareDisk, error) {
 			disks = append(disks, disk)
 		}
 	}
-	return disks, err
+	return disks, nil
 }
 
 // serialInVPD parses the SCSI page "Unit Serial Number".

@@ -153,8 +153,11 @@ func (s *Site) power(ctx context.Context, order command.Order, secret []byte) (a
 
 func refuseOwnMAC(mac string) error {
 	own, err := isOwnMAC(mac)
+	if err != nil {
+		return err
+	}
 	if own {
 		return fmt.Errorf("%s is the site's own MAC address, and a site never acts on itself", mac)
 	}
-	return err
+	return nil
 }

@@ -62,10 +62,13 @@ func decodePoll(body io.Reader) (report netboot.Machine, err error) {
 		}
 	}
 	encoded, err := json.Marshal(report)
+	if err != nil {
+		return netboot.Machine{}, err
+	}
 	if bytes.Contains(encoded, []byte(`\u0000`)) {
 		return report, errors.New("it contains a NUL character")
 	}
-	return report, err
+	return report, nil
 }
 
 // poll records a ramdisk's report, and returns the orders for that boot.

@@ -80,11 +80,14 @@ func checkNotOpenDatabase(root *os.Root, name string) error {
 		return nil
 	}
 	info, err := root.Stat(database)
+	if err != nil {
+		return err
+	}
 	descriptors, _ := filepath.Glob("/proc/[0-9]*/fd/*") // fails only for an invalid pattern
 	for _, descriptor := range descriptors {
 		if open, _ := os.Stat(descriptor); os.SameFile(info, open) {
 			return fmt.Errorf("the database %s is open as %s; first stop that process", database, descriptor)
 		}
 	}
-	return err
+	return nil
 }

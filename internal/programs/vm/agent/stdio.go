@@ -35,9 +35,12 @@ func closeFiles(files []*os.File) {
 func attach(cmd *exec.Cmd, terminal string, size stream.Size) (processFiles, error) {
 	if terminal != "" {
 		master, child, err := openTerminal(size)
+		if err != nil {
+			return processFiles{}, err
+		}
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = child, child, child
 		cmd.Env, cmd.SysProcAttr.Setctty = append(cmd.Env, "TERM="+terminal), true
-		return processFiles{master, []*os.File{master}, []*os.File{child}}, err
+		return processFiles{master, []*os.File{master}, []*os.File{child}}, nil
 	}
 	childIn, stdin, inErr := os.Pipe()
 	stdout, childOut, outErr := os.Pipe()

@@ -47,8 +47,11 @@ RETURNING expires`, extension.TokenHash(token), in.Name, api.MaxLinkValidity, c.
 		}
 	}
 	settings, err := readSettings(ctx, c.Tx)
+	if err != nil {
+		return api.SignInLinkOut{}, err
+	}
 	out.PublicURL = settings.PublicURL
-	return out, err
+	return out, nil
 }
 
 func readInvitation(ctx context.Context, q extension.Queryer, token string) (who account, err error) {

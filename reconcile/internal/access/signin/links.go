@@ -42,8 +42,11 @@ RETURNING expires`, extension.TokenHash(token), c.Caller.Name, validity).Scan(&o
 		return api.SignInLinkOut{}, fmt.Errorf("store a sign-in link for %s: %w", c.Caller.Name, err)
 	}
 	settings, err := readSettings(ctx, c.Tx)
+	if err != nil {
+		return api.SignInLinkOut{}, err
+	}
 	out.PublicURL = settings.PublicURL
-	return out, err
+	return out, nil
 }
 
 var errInvalidLink = &api.Error{

@@ -27,9 +27,12 @@ func detectConflicts(ctx context.Context, c *extension.Context, tx pgx.Tx, repor
 		return nil
 	}
 	known, err := moduledata.KnownGenerations(ctx, tx)
-	reported = slices.DeleteFunc(reported, func(r datageneration.Record) bool { return r.Generation <= known[r.Module] })
-	if err != nil || len(reported) == 0 {
+	if err != nil {
 		return err
+	}
+	reported = slices.DeleteFunc(reported, func(r datageneration.Record) bool { return r.Generation <= known[r.Module] })
+	if len(reported) == 0 {
+		return nil
 	}
 	last, err := delivery.ReadPushed(ctx, tx, report.Node)
 	if err != nil || !last.Restored {

@@ -28,8 +28,11 @@ type runner struct {
 // advance takes a module's run as far as it can go. A finished command wakes it; everything else is polled.
 func (s *service) advance(ctx context.Context, work *extension.Run, module string) (string, error) {
 	seen, err := activeRun(ctx, work.Store, module, "")
+	if err != nil {
+		return "", err
+	}
 	if seen == nil {
-		return extension.Done, err
+		return extension.Done, nil
 	}
 	secret := currentTarget
 	if seen.Kind == api.RunTarget {

@@ -61,8 +61,11 @@ func withoutMinority(ctx context.Context, q extension.Queryer, steps []api.Relea
 		return steps, nil
 	}
 	cluster, err := inventory.ReadCluster(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	if len(absent) > dbcluster.Spare(len(cluster)) {
-		return steps, err
+		return steps, nil
 	}
 	return slices.DeleteFunc(steps, isDeferred), nil
 }
@@ -97,6 +100,9 @@ func followClusterVacancies(ctx context.Context, c *extension.Context, tx pgx.Tx
 // majorityHas reports whether a majority of the members meet a condition. It is false without members.
 func majorityHas(ctx context.Context, q extension.Queryer, meets func(delivery.Pushed) (bool, error)) (bool, error) {
 	cluster, err := inventory.ReadCluster(ctx, q)
+	if err != nil {
+		return false, err
+	}
 	count := 0
 	for _, m := range cluster {
 		last, err := delivery.ReadPushed(ctx, q, m.Node)
@@ -111,7 +117,7 @@ func majorityHas(ctx context.Context, q extension.Queryer, meets func(delivery.P
 			count++
 		}
 	}
-	return count > len(cluster)/2, err
+	return count > len(cluster)/2, nil
 }
 
 // checkClusterAdoptable is checkAdoptable for a newer copy in the cluster.

@@ -203,6 +203,9 @@ func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) (result []
 
 func (r runner) checkReachable(ctx context.Context, tx pgx.Tx, s *step) error {
 	unreachable, err := nodes.Unreachable(ctx, tx)
+	if err != nil {
+		return err
+	}
 	switch now := r.c.Clock.Now(); {
 	case !slices.Contains(unreachable, s.host()):
 		s.UnreachableSince = time.Time{}
@@ -214,7 +217,7 @@ func (r runner) checkReachable(ctx context.Context, tx pgx.Tx, s *step) error {
 	default:
 		return survey.UnreachableError(s.host())
 	}
-	return err
+	return nil
 }
 
 // download serves the mesh's own backup to the host whose step holds the ticket.

@@ -28,18 +28,24 @@ func (s settings) pauseSeconds(module string) int {
 // allowPause lets a save pause the module. For an older host, it removes the fields that the host would refuse.
 func (r runner) allowPause(ctx context.Context, tx pgx.Tx, s step, in *command.BackupIn) error {
 	supported, err := hasCapability(ctx, tx, s.host(), command.CapabilityRestorePoints)
+	if err != nil {
+		return err
+	}
 	if !supported {
 		for i := range in.Parts {
 			in.Parts[i].Live, in.Parts[i].Roles = "", nil
 		}
-		return err
+		return nil
 	}
 	if s.Action != command.BackupSave.Name || s.Precopy {
 		return nil
 	}
 	current, err := readOptionalSettings(ctx, tx)
+	if err != nil {
+		return err
+	}
 	in.PauseSeconds = current.pauseSeconds(r.Module)
-	return err
+	return nil
 }
 
 // checkConsistent reports a backup whose files are not from one instant, unless the operator has turned the pause off.

@@ -1,7 +1,6 @@
 package appbackup
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,11 +19,14 @@ import (
 // indexParts returns the parts that a node records as a backup.
 func indexParts(ctx context.Context, q extension.Queryer, node string, saved []api.BackupPart) (parts []command.BackupPart, _ error) {
 	supported, err := hasCapability(ctx, q, node, schema.CapabilityExtraDatabases)
+	if err != nil {
+		return nil, err
+	}
 	for _, part := range backupindex.Flatten(saved) {
 		part.ICU = part.ICU && supported // the dump itself has the collation
 		parts = append(parts, command.BackupPart{BackupPart: part})
 	}
-	return parts, err
+	return parts, nil
 }
 
 // prepareExtras tells a node whether a database's tool has extra databases. It fails if the node would lose those of a dump, or
@@ -43,8 +45,11 @@ func prepareExtras(ctx context.Context, q extension.Queryer, node string, part *
 		return nil
 	}
 	manifest, _, err := deployedVersion(ctx, q, part.Provider, node)
+	if err != nil {
+		return err
+	}
 	part.ToolHasExtras = schema.AcceptsWish(manifest.Resources, schema.WishDatabases)
-	return err
+	return nil
 }
 
 // checkSavesExtras fails a save that would omit the extra databases of a deployed module, because their provider or its host has been
@@ -54,11 +59,14 @@ func checkSavesExtras(ctx context.Context, q extension.Queryer, module string, s
 		return nil
 	}
 	supported, err := hasCapability(ctx, q, s.host(), schema.CapabilityExtraDatabases)
+	if err != nil {
+		return err
+	}
 	if supported && part.Tool == "" {
 		return nil
 	}
-	replicas, replicasErr := inventory.AssignmentsTo(ctx, q, module)
-	if err := cmp.Or(err, replicasErr); err != nil {
+	replicas, err := inventory.AssignmentsTo(ctx, q, module)
+	if err != nil {
 		return err
 	}
 	provision, remedy := survey.PostgresProvision, compose.UpgradeHost(s.host())

@@ -44,8 +44,11 @@ func (r *run) replacedKinds() (kinds []string) {
 // markArrived records that the run's data is in place.
 func (r runner) markArrived(ctx context.Context, tx pgx.Tx) error {
 	incomplete, err := moduledata.ReadIncomplete(ctx, tx)
-	if len(incomplete[r.Module]) == 0 || r.replacesUnusedVolume() {
+	if err != nil {
 		return err
+	}
+	if len(incomplete[r.Module]) == 0 || r.replacesUnusedVolume() {
+		return nil
 	}
 	return setMissing(ctx, r.c, tx, r.Module, without(incomplete[r.Module], r.replacedKinds()))
 }

@@ -215,6 +215,9 @@ func (s *service) relocate(ctx context.Context, c *extension.Context, tx pgx.Tx,
 // markRestored records that the copies which a restore leaves behind may be newer than its backup.
 func markRestored(ctx context.Context, tx pgx.Tx, m relocation) error {
 	unreachable, err := nodes.Unreachable(ctx, tx)
+	if err != nil {
+		return err
+	}
 	for _, node := range m.vacated() {
 		err = errors.Join(err, moduledata.MarkRestored(ctx, tx, m.Module, node, slices.Contains(unreachable, node)))
 	}

@@ -145,6 +145,9 @@ func forgetDeletedCopies(ctx context.Context, tx pgx.Tx, v moduledata.Vacancy, r
 // for which they may be the only good copy.
 func checkSupersededVolumes(ctx context.Context, q extension.Queryer, inDoubt func(module string) bool) (findings []api.Finding, err error) {
 	volumes, err := inventory.Volumes(ctx, q, api.VolumeListIn{})
+	if err != nil {
+		return nil, err
+	}
 	for _, v := range volumes {
 		if name := v.Module + "/" + v.Name; !v.Superseded.IsZero() && !inDoubt(v.Module) {
 			findings = append(findings, api.Finding{
@@ -154,7 +157,7 @@ func checkSupersededVolumes(ctx context.Context, q extension.Queryer, inDoubt fu
 			})
 		}
 	}
-	return findings, err
+	return findings, nil
 }
 
 func removeVolumeCommand(v api.Volume) string {

@@ -275,10 +275,13 @@ SELECT id, module, kind, requested_by, backup, state, message, progress, started
 // activeRun returns a module's run in progress, or nil. lock is an SQL locking clause, or empty.
 func activeRun(ctx context.Context, q extension.Queryer, module, lock string) (*run, error) {
 	runs, err := queryRuns(ctx, q, `WHERE module = $1 AND ended_at IS NULL `+lock, module)
-	if len(runs) == 0 {
+	if err != nil {
 		return nil, err
 	}
-	return runs[0], err
+	if len(runs) == 0 {
+		return nil, nil
+	}
+	return runs[0], nil
 }
 
 // readBackups returns the cached list of a module's backups, newest first.

@@ -82,6 +82,9 @@ SELECT module, jsonb_array_length(backups), (backups->0->>'time')::timestamptz F
 	}
 	last, err := queryRuns(ctx, p.q, `
 WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = ANY($1) AND NOT progress ? 'gaveWay' GROUP BY module)`, kinds)
+	if err != nil {
+		return nil, err
+	}
 	for _, r := range last {
 		if m, ok := byModule[r.Module]; ok {
 			m.LastRun = new(r.status())
@@ -92,7 +95,7 @@ WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = ANY($
 	for _, module := range slices.Sorted(maps.Keys(byModule)) {
 		sorted = append(sorted, byModule[module])
 	}
-	return sorted, err
+	return sorted, nil
 }
 
 func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
@@ -175,6 +178,9 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		return nil, err
 	}
 	modules, err := p.summarise(ctx, api.RunBackup)
+	if err != nil {
+		return nil, err
+	}
 	for _, m := range modules {
 		findings = append(findings, p.checkTrial(m)...)
 		switch due := missedTime(current, missed[m.Module], c.Clock.Now()); {
@@ -193,7 +199,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 			warn("backup.uncovered", "the last backup of the mesh is incomplete: "+m.LastRun.Message, "then run mesh backup run "+m.Module)
 		}
 	}
-	return findings, err
+	return findings, nil
 }
 
 // checkCoverage reports data that is still there, but that its module's newest backup lacks or holds inconsistently.

@@ -36,8 +36,11 @@ func (recordStep) record(ctx context.Context, tx pgx.Tx, r runner, _ step, out c
 // Such backups would make the complete ones expire.
 func (r runner) checkNothingVanished(ctx context.Context, tx pgx.Tx) error {
 	earlier, err := readBackups(ctx, tx, r.Module)
-	if len(earlier) == 0 || r.Module == api.MeshBackups { // its state is worth recording without the other parts
+	if err != nil {
 		return err
+	}
+	if len(earlier) == 0 || r.Module == api.MeshBackups { // its state is worth recording without the other parts
+		return nil
 	}
 	for _, s := range r.Plan {
 		for _, part := range s.Parts {

@@ -213,10 +213,13 @@ func (r *run) nodesToCheck(p *planner) []string {
 // nodes, because it is meant to replace their writes.
 func (r *run) runningJob(ctx context.Context, q extension.Queryer, unreachable []string) (string, error) {
 	active, err := jobs.Active(ctx, q, r.modules())
+	if err != nil {
+		return "", err
+	}
 	for _, job := range slices.Sorted(maps.Keys(active)) {
 		if r.Kind == api.RunMove || !slices.Contains(unreachable, active[job]) {
 			return fmt.Sprintf("the job %s on %s; mesh job cancel %[1]s stops it", job, active[job]), nil
 		}
 	}
-	return "", err
+	return "", nil
 }

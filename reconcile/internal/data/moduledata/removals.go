@@ -23,8 +23,11 @@ func (h Hold) IsRemoval() bool { return h.Kind == Removal || h.Kind == Unfinishe
 // Removals returns the holds of removals, by module.
 func Removals(ctx context.Context, q extension.Queryer) (map[string]Hold, error) {
 	holds, err := Holds(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	maps.DeleteFunc(holds, func(_ string, h Hold) bool { return !h.IsRemoval() })
-	return holds, err
+	return holds, nil
 }
 
 // LeaveUnfinished turns the hold of a removal into an [UnfinishedRemoval].

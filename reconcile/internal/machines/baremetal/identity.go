@@ -58,6 +58,9 @@ FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name ORDER BY n.name`, 
 // confirmIfPossiblyNode asks for confirmation if there is a node that findNode cannot compare with the machine.
 func (s session) confirmIfPossiblyNode(ctx context.Context, m *machine) error {
 	nodes, err := s.readNodeIdentities(ctx)
+	if err != nil {
+		return err
+	}
 	var names []string
 	for _, node := range nodes {
 		if !node.ReportsMACs && (m.uuid() == "" || netboot.UniqueUUID(node.ID) == "") {
@@ -65,7 +68,7 @@ func (s session) confirmIfPossiblyNode(ctx context.Context, m *machine) error {
 		}
 	}
 	if len(names) == 0 {
-		return err
+		return nil
 	}
 	if shown := 10; len(names) > shown {
 		names = append(names[:shown], fmt.Sprintf("and %d more", len(names)-shown))

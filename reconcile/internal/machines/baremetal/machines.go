@@ -67,15 +67,21 @@ func Extension() extension.Extension {
 
 func projectMachines(ctx context.Context, c *extension.Context, tx pgx.Tx) (projected []extension.Projected, _ error) {
 	all, err := session{c, tx}.readMachines(ctx, `ORDER BY name`)
+	if err != nil {
+		return nil, err
+	}
 	for _, m := range all {
 		projected = append(projected, extension.Projected{Resource: m.resource(), Tenant: m.Tenant})
 	}
-	return projected, err
+	return projected, nil
 }
 
 func checkMachines(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
 		all, err := session{c, tx}.readMachines(ctx, `ORDER BY name`)
+		if err != nil {
+			return err
+		}
 		for _, m := range all {
 			switch {
 			case m.State == api.MachineFailed && m.Operation.Cordoned:
@@ -96,7 +102,7 @@ func checkMachines(ctx context.Context, c *extension.Context) (findings []api.Fi
 				})
 			}
 		}
-		return err
+		return nil
 	})
 	return findings, err
 }

@@ -86,8 +86,11 @@ func listMachines(ctx context.Context, c *extension.MethodContext, _ api.None) (
 		return out, err
 	}
 	discovered, err := sessionOf(c).listDiscovered(ctx)
+	if err != nil {
+		return api.MachineListOut{}, err
+	}
 	out.Machines = append(out.Machines, discovered...)
-	return out, err
+	return out, nil
 }
 
 var (

@@ -60,13 +60,16 @@ func (s session) powerRequest(ctx context.Context, at site, m *machine, action, 
 		in.Firmware = at.status.Discovered[i].Firmware
 	}
 	nodes, err := s.readNodeIdentities(ctx)
+	if err != nil {
+		return netboot.PowerIn{}, err
+	}
 	in.Nodes = map[string]string{}
 	for _, node := range nodes {
 		if uuid := netboot.UniqueUUID(node.ID); uuid != "" && node.Name != ownNode {
 			in.Nodes[uuid] = node.Name
 		}
 	}
-	return in, err
+	return in, nil
 }
 
 // reconcileSite advances the site's operations, and updates its table. Unless caughtUp, reports may still be waiting in the

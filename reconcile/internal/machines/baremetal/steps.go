@@ -141,8 +141,11 @@ func (s step) awaitApproval(ctx context.Context) error {
 
 func (s step) awaitImage(ctx context.Context) error {
 	succeeded, result, err := s.commandResult(ctx)
-	if !succeeded {
+	if err != nil {
 		return err
+	}
+	if !succeeded {
+		return nil
 	}
 	var image netboot.Image
 	if json.Unmarshal(result, &image) != nil || image.Source != s.op.Image.Source || image.Size <= 0 {

@@ -98,6 +98,9 @@ func readNode(ctx context.Context, q inventory.Queryer, name string) (compose.No
 // requireSharedStorage refuses to turn a registry with content of its own into one that serves the bucket.
 func requireSharedStorage(ctx context.Context, q inventory.Queryer, node string) error {
 	registries, err := inventory.AssignmentsTo(ctx, q, inventory.RegistryModule)
+	if err != nil {
+		return err
+	}
 	for _, a := range registries {
 		if a.Node == node && a.Settings["storage"] != external.RegistrySettings()["storage"] {
 			return &api.Error{
@@ -106,7 +109,7 @@ func requireSharedStorage(ctx context.Context, q inventory.Queryer, node string)
 			}
 		}
 	}
-	return err
+	return nil
 }
 
 // assignmentFor returns the node's assignment of a module or, if it has none, a copy of a member's.

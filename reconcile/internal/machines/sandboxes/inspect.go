@@ -117,8 +117,11 @@ func FindConsoles(ctx context.Context, q extension.Queryer, in api.ResourceLogsI
 func (s sandbox) checkConsoleRetained(ctx context.Context, q extension.Queryer) error {
 	later, err := read(ctx, q, `s.failed AND EXISTS (SELECT FROM mesh.sandboxes e
   WHERE e.id = $1 AND (e.module, e.template, e.node) = (s.module, s.template, s.node) AND e.deleted_at < s.deleted_at)`, s.ID)
-	if len(later) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(later) == 0 {
+		return nil
 	}
 	return &api.Error{
 		Code: api.CodeNotFound, Message: s.Node + " retains only the console of the last sandbox that failed", Remedy: "mesh logs --sandbox " + later[len(later)-1].ID,

@@ -133,13 +133,16 @@ func findReplicas(ctx context.Context, q extension.Queryer, in api.SandboxCreate
 
 func list(ctx context.Context, c *extension.MethodContext, in api.SandboxListIn) (api.SandboxListOut, error) {
 	found, err := read(ctx, c.Tx, `$1 IN ('', s.module) AND (s.id = $2 OR ($2 = '' AND s.deleted_at IS NULL))`, in.Module, in.ID)
+	if err != nil {
+		return api.SandboxListOut{}, err
+	}
 	out := api.SandboxListOut{Sandboxes: []api.Sandbox{}}
 	for _, s := range found {
 		if c.Scope.Module(s.Module) {
 			out.Sandboxes = append(out.Sandboxes, s.describe())
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 // FindReady returns a sandbox that an operator has requested and that still runs. The method must be [extension.Options.Filtered].

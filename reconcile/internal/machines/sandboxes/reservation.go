@@ -31,13 +31,16 @@ func ofFirstTenant(replicas []replica) []replica {
 func wantedFor(ctx context.Context, tx pgx.Tx, replicas []replica) (api.Wanted, error) {
 	first, usable := replicas[0], ofFirstTenant(replicas)
 	others, err := inventory.NodeNames(ctx, tx)
+	if err != nil {
+		return api.Wanted{}, err
+	}
 	others = slices.DeleteFunc(others, func(node string) bool {
 		return slices.ContainsFunc(usable, func(r replica) bool { return r.Node == node })
 	})
 	return api.Wanted{
 		Tenant: first.Tenant, Pool: first.Pool, Exclude: others,
 		Resources: placement.Amounts{CPU: cmp.Or(first.CPU, int64(first.Job.Limits.CPUs*1000)), Memory: first.Job.Limits.Memory},
-	}, err
+	}, nil
 }
 
 // admit runs before a sandbox is chosen, so that plugins get the same request whether or not one is warm.

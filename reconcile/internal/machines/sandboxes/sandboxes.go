@@ -63,8 +63,11 @@ func deleteOfTenant(ctx context.Context, c *extension.Context, tenant string) (o
 			return err
 		}
 		remaining, err := read(ctx, tx, `NOT s.cleaned AND s.tenant = $1`, tenant)
-		if outcome = extension.Done; len(remaining) == 0 {
+		if err != nil {
 			return err
+		}
+		if outcome = extension.Done; len(remaining) == 0 {
+			return nil
 		}
 		outcome = extension.SyncAgain
 		return wake(ctx, c, tx)
@@ -85,6 +88,9 @@ DELETE FROM mesh.sandboxes WHERE id IN (SELECT id FROM mesh.sandboxes WHERE clea
 // checkTemplates reports the templates whose sandboxes have recently failed to boot, unless one has booted since.
 func checkTemplates(ctx context.Context, c *extension.Context) (findings []api.Finding, _ error) {
 	failed, err := read(ctx, c.Store, lastBootFailed)
+	if err != nil {
+		return nil, err
+	}
 	for _, s := range failed {
 		findings = append(findings, api.Finding{
 			Check: "sandboxes.failed", Severity: extension.SeverityWarning,
@@ -92,5 +98,5 @@ func checkTemplates(ctx context.Context, c *extension.Context) (findings []api.F
 			Fix:     "mesh logs --sandbox " + s.ID,
 		})
 	}
-	return findings, err
+	return findings, nil
 }

@@ -66,13 +66,16 @@ WHERE split_part(job->>'id', '/', 1) = p.module AND latest.body->'modules' ? p.m
 		return nil, fmt.Errorf("list the templates of sandboxes: %w", err)
 	}
 	replicas, err := pgx.CollectRows(rows, pgx.RowToStructByPos[replica])
+	if err != nil {
+		return nil, err
+	}
 	found := templates{}
 	for _, r := range replicas {
 		if config, _ := vm.ConfigOf(r.Job); config.Sandbox && r.Job.Limits != nil {
 			found[r.Job.ID] = append(found[r.Job.ID], r)
 		}
 	}
-	return found, err
+	return found, nil
 }
 
 // on returns a template's replica on a node.

@@ -48,6 +48,9 @@ func (p *cloudflare) add(ctx context.Context, z zone, r record) error {
 
 func (p *cloudflare) remove(ctx context.Context, z zone, r record) error {
 	ids, err := p.findRecords(ctx, z, r)
+	if err != nil {
+		return err
+	}
 	for _, id := range ids {
 		err = errors.Join(err, p.call(ctx, http.MethodDelete, recordsPath(z)+"/"+url.PathEscape(id), nil, nil))
 	}

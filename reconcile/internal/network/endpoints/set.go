@@ -32,12 +32,15 @@ func Read(ctx context.Context, q inventory.Queryer) (api.Endpoints, error) {
 	}
 	out := api.Endpoints{Controllers: controllers, Registries: []string{}, Broker: broker}
 	registries, err := inventory.Registries(ctx, q)
+	if err != nil {
+		return api.Endpoints{}, err
+	}
 	for _, r := range registries {
 		if r.Shared {
 			out.Registries = append(out.Registries, registryName(r))
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 func registryName(r inventory.Registry) string { return cmp.Or(r.Node, compose.FoundationModule) }

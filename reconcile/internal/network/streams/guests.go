@@ -15,8 +15,11 @@ import (
 // readVMConfig returns the zero value if the resource is not a VM.
 func readVMConfig(ctx context.Context, q extension.Queryer, node, resource string) (vm.Config, error) {
 	declared, err := dispatch.DeclaredResource(ctx, q, node, resource)
+	if err != nil {
+		return vm.Config{}, err
+	}
 	config, _ := vm.ConfigOf(declared)
-	return config, err
+	return config, nil
 }
 
 // needsAgent reports whether QEMU does not forward one of the ports. The others work even if the guest cannot run the agent.

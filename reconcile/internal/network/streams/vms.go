@@ -64,8 +64,11 @@ func findGuest(ctx context.Context, c *extension.MethodContext, in api.VMTarget)
 		return guest{}, &api.Error{Code: api.CodeInvalidInput, Message: "name either a module or a sandbox"}
 	case in.Sandbox != "":
 		s, err := sandboxes.FindReady(ctx, c, in.Sandbox)
+		if err != nil {
+			return guest{}, err
+		}
 		template := s.Module + "/" + s.Template
-		return guest{s.Node, vm.SandboxResource(template, s.ID), vm.Principal(template, s.Node, s.ID)}, err
+		return guest{s.Node, vm.SandboxResource(template, s.ID), vm.Principal(template, s.Node, s.ID)}, nil
 	}
 	rows, err := c.Tx.Query(ctx, `
 SELECT DISTINCT r->>'id'

@@ -27,6 +27,9 @@ func eventsPage(r *request) (page, error) {
 		in.Module = search
 	}
 	out, err := call(r, api.EventList, in)
+	if err != nil {
+		return page{}, err
+	}
 	var rows []eventRow
 	for _, event := range slices.Backward(out.Events) {
 		_, outcome, _ := strings.Cut(event.Type, ".")
@@ -35,7 +38,7 @@ func eventsPage(r *request) (page, error) {
 	return page{template: "events", Title: "Events", Data: struct {
 		Rows  []eventRow
 		Pager pager
-	}{rows, r.cursorPager(out.Older)}}, err
+	}{rows, r.cursorPager(out.Older)}}, nil
 }
 
 func auditPage(r *request) (page, error) {
@@ -48,6 +51,9 @@ func auditPage(r *request) (page, error) {
 		in.Caller, in.Resource = "", in.Caller
 	}
 	out, err := call(r, api.AuditList, in)
+	if err != nil {
+		return page{}, err
+	}
 	var older string
 	if out.More {
 		older = strconv.FormatInt(out.Records[len(out.Records)-1].Number, 10)
@@ -55,7 +61,7 @@ func auditPage(r *request) (page, error) {
 	return page{template: "audit", Title: "Audit log", Data: struct {
 		Records []api.AuditRecord
 		Pager   pager
-	}{out.Records, r.cursorPager(older)}}, err
+	}{out.Records, r.cursorPager(older)}}, nil
 }
 
 type batchRow struct {

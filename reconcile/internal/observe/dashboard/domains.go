@@ -48,6 +48,9 @@ func moduleDomainsPage(r *request) (page, error) {
 	passwords := slices.DeleteFunc(routes.Passwords, func(p api.RoutePassword) bool { return p.Previews || p.Target != header.Module })
 	conditions := slices.DeleteFunc(routes.Conditions, func(c api.RouteCondition) bool { return c.Previews || c.Target != header.Module })
 	rows, pages, err := paginate(r, domainRows(header, domains.Domains))
+	if err != nil {
+		return page{}, err
+	}
 	for i := range rows {
 		rows[i].DNS = r.dns.describe(rows[i].Host, domains.Ingresses)
 		rows[i].Certificate.complete(rows[i].Host, certificates)
@@ -59,7 +62,7 @@ func moduleDomainsPage(r *request) (page, error) {
 		Passwords         []api.RoutePassword
 		Conditions        []api.RouteCondition
 		ProtectionPending bool
-	}{header, rows, pages, passwords, conditions, slices.Contains(routes.Pending, header.Module)}}, err
+	}{header, rows, pages, passwords, conditions, slices.Contains(routes.Pending, header.Module)}}, nil
 }
 
 func domainRows(m moduleHeader, stored []api.Domain) (rows []domainRow) {

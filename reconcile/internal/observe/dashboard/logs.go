@@ -200,6 +200,9 @@ func (f *logFollower) request(r *request, node string) error {
 		f.fail(node, err.Error())
 		return nil
 	}
+	if err != nil {
+		return err
+	}
 	for _, former := range out.Unsearched {
 		f.Missing[former] = "its lines are missing, because the module no longer runs there"
 	}
@@ -209,7 +212,7 @@ func (f *logFollower) request(r *request, node string) error {
 	if !resumed && f.Notes[node] == "" {
 		f.Notes[node] = "waiting for the node to respond"
 	}
-	return err
+	return nil
 }
 
 func (f *logFollower) fail(node, message string) {

@@ -16,6 +16,9 @@ func (r *request) loadMachineLists() (machineLists, error) {
 		return machineLists{}, err
 	}
 	sandboxes, err := callIfAllowed(r, api.SandboxList, api.SandboxListIn{})
+	if err != nil {
+		return machineLists{}, err
+	}
 	lists := machineLists{Machines: machines.Machines, Sandboxes: sandboxes.Sandboxes}
 	if len(lists.Machines)+len(lists.Sandboxes) > 0 {
 		lists.Tabs = r.tabs(
@@ -24,7 +27,7 @@ func (r *request) loadMachineLists() (machineLists, error) {
 			link{Label: "Sandboxes", URL: "/sandboxes", allowed: len(lists.Sandboxes) > 0},
 		)
 	}
-	return lists, err
+	return lists, nil
 }
 
 func machinesPage(r *request) (page, error) {

@@ -57,6 +57,9 @@ func metricsPage(r *request) (page, error) {
 		return page{}, err
 	}
 	releases, err := callIfAllowed(r, api.ReleaseList, api.ReleaseListIn{Module: header.Module, Limit: maxMarkedReleases})
+	if err != nil {
+		return page{}, err
+	}
 	axis := timeline{usage.From, usage.To, time.Duration(usage.StepSeconds) * time.Second}
 	data := metricsData{
 		moduleHeader: header, Periods: periods, Period: periods[max(0, slices.IndexFunc(periods, func(p period) bool { return p.Range == name }))],
@@ -69,7 +72,7 @@ func metricsPage(r *request) (page, error) {
 		data.Charts = trafficCharts(axis, usage)
 	}
 	data.Charts = append(data.Charts, resourceCharts(axis, usage)...)
-	return page{template: "metrics", Title: "Metrics of " + header.Module, Data: data}, err
+	return page{template: "metrics", Title: "Metrics of " + header.Module, Data: data}, nil
 }
 
 // markReleases returns the marks of the releases that were requested during the period, newest first.

@@ -110,6 +110,9 @@ func modulePage(r *request) (page, error) {
 		return page{}, err
 	}
 	replicas, pages, err := paginate(r, unreadyFirst(header.Replicas.Nodes))
+	if err != nil {
+		return page{}, err
+	}
 	rows := make([]replicaRow, len(replicas))
 	for i, replica := range replicas {
 		rows[i].Replica = replica
@@ -127,7 +130,7 @@ func modulePage(r *request) (page, error) {
 		ProcessRows []processRow
 		Pager       pager
 		Remedies    []link
-	}{header, rows, processRows(replicas, header.Resources, usage.Workloads), pages, r.remedies(header.ModuleSummary)}}, err
+	}{header, rows, processRows(replicas, header.Resources, usage.Workloads), pages, r.remedies(header.ModuleSummary)}}, nil
 }
 
 func releasesPage(r *request) (page, error) {

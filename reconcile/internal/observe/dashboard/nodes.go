@@ -34,6 +34,9 @@ func nodesPage(r *request) (page, error) {
 		return page{}, err
 	}
 	usage, err := r.usageOfNodes(names)
+	if err != nil {
+		return page{}, err
+	}
 	rows := make([]nodeRow, len(out.Nodes))
 	for i, node := range out.Nodes {
 		rows[i] = nodeRow{node, usage[node.Name]}
@@ -44,7 +47,7 @@ func nodesPage(r *request) (page, error) {
 		States []string
 		Pager  pager
 		Tabs   []link
-	}{rows, out.Totals, slices.Sorted(maps.Keys(out.Totals)), r.countedPager(window, len(rows), out.Total), others.Tabs}}, err
+	}{rows, out.Totals, slices.Sorted(maps.Keys(out.Totals)), r.countedPager(window, len(rows), out.Total), others.Tabs}}, nil
 }
 
 func (r *request) usageOfNodes(names []string) (map[string]api.NodeUsage, error) {
@@ -52,11 +55,14 @@ func (r *request) usageOfNodes(names []string) (map[string]api.NodeUsage, error)
 		return nil, nil
 	}
 	out, err := callIfAllowed(r, api.UsageNodes, api.NodeUsageIn{Nodes: names})
+	if err != nil {
+		return nil, err
+	}
 	byName := map[string]api.NodeUsage{}
 	for _, node := range out.Nodes {
 		byName[node.Node] = node
 	}
-	return byName, err
+	return byName, nil
 }
 
 // workloadRow is a container or service on a node.
@@ -103,16 +109,22 @@ func (r *request) chartsOfNode(name string) ([]chart, error) {
 		return nil, err
 	}
 	usage, err := r.usageOfNodes([]string{name})
+	if err != nil {
+		return nil, err
+	}
 	now := usage[name].Used
 	return []chart{
 		newChart("CPU", history, now, func(u api.Use) *int64 { return u.CPU }, formatCores),
 		newChart("Memory", history, now, func(u api.Use) *int64 { return u.Memory }, formatBytes),
 		newChart("Disk", history, now, func(u api.Use) *int64 { return u.Disk }, formatBytes),
-	}, err
+	}, nil
 }
 
 func (r *request) workloadsOfNode(node api.NodeShowOut) ([]workloadRow, error) {
 	usage, err := callIfAllowed(r, api.UsageWorkloads, api.WorkloadUsageIn{Node: node.Node.Name})
+	if err != nil {
+		return nil, err
+	}
 	used := map[string]api.Use{}
 	for _, w := range usage.Workloads {
 		used[w.Module+"/"+w.Resource] = w.Used
@@ -128,5 +140,5 @@ func (r *request) workloadsOfNode(node api.NodeShowOut) ([]workloadRow, error) {
 		}
 	}
 	slices.SortFunc(rows, func(a, b workloadRow) int { return strings.Compare(a.ID, b.ID) })
-	return rows, err
+	return rows, nil
 }

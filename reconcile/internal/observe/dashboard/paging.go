@@ -61,8 +61,11 @@ func (r *request) cursorPager(older string) (p pager) {
 // paginate returns the requested page of a complete list.
 func paginate[T any](r *request, all []T) ([]T, pager, error) {
 	window, err := r.window()
+	if err != nil {
+		return nil, pager{}, err
+	}
 	rows := all[min(window.Offset, len(all)):min(window.Offset+pageSize, len(all))]
-	return rows, r.countedPager(window, len(rows), len(all)), err
+	return rows, r.countedPager(window, len(rows), len(all)), nil
 }
 
 // matchesSearch reports whether each word of search occurs, in any case, in one of the fields.

@@ -37,11 +37,14 @@ func peoplePage(r *request) (page, error) {
 // grantFields returns the fields for a role and its scope.
 func (r *request) grantFields() ([]field, error) {
 	list, err := call(r, api.RoleList, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	role := field{Name: "role", Label: "Role", Kind: fieldChoice, Value: "viewer"}
 	for _, each := range list.Roles {
 		role.Choices = append(role.Choices, choice{each.Name, strings.TrimSuffix(each.Name+": "+each.Summary, ": ")})
 	}
-	return []field{role, {Name: "scope", Label: "Limited to", Help: "Optional, such as module/shop, environment/staging, tenant/a or node/n1."}}, err
+	return []field{role, {Name: "scope", Label: "Limited to", Help: "Optional, such as module/shop, environment/staging, tenant/a or node/n1."}}, nil
 }
 
 func (r *request) grantValue() (api.Grant, error) {
@@ -89,6 +92,9 @@ func planPasswordLink(r *request) (*plan, error) {
 
 func (r *request) issueInvitation(operator string) (*issued, error) {
 	out, err := call(r, api.SignInInvite, api.OperatorRef{Name: operator})
+	if err != nil {
+		return nil, err
+	}
 	invitation := &issued{
 		Title: "Invitation for " + operator, Use: "Send it to them privately. It sets their password, and works once, within a day.",
 		Text: out.PublicURL + out.Path, Next: backToPeople,
@@ -98,7 +104,7 @@ func (r *request) issueInvitation(operator string) (*issued, error) {
 		invitation.Notes = []string{"The dashboard has no public address, so this link may not work on another computer. " +
 			"Run mesh route expose dashboard HOST, and then choose Password link under People."}
 	}
-	return invitation, err
+	return invitation, nil
 }
 
 func grantForm(r *request) (*form, error) {
@@ -141,6 +147,9 @@ func planRemovePerson(r *request) (*plan, error) {
 
 func roleForm(r *request) (*form, error) {
 	list, err := call(r, api.RoleList, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	var role api.Role
 	if i := slices.IndexFunc(list.Roles, func(role api.Role) bool { return role.Name == r.Query("name") }); i >= 0 {
 		role = list.Roles[i]
@@ -150,7 +159,7 @@ func roleForm(r *request) (*form, error) {
 		{Name: "summary", Label: "Description", Value: role.Summary},
 		{Name: "actions", Label: "Permissions", Kind: fieldLines, Value: strings.Join(role.Actions, "\n"), Required: true,
 			Help: "One per line, such as mesh:*:read or mesh:config:write."},
-	}}, err
+	}}, nil
 }
 
 func planRole(r *request) (*plan, error) {

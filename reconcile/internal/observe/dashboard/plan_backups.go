@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"cmp"
 	"crypto/x509"
 	"fmt"
 	"strconv"
@@ -35,10 +34,13 @@ func planBackup(r *request) (*plan, error) {
 		Steps: []planStep{{Title: "back up " + subject}, {Title: "delete the older backups that the schedule no longer retains"}},
 		apply: func(r *request) (string, error) {
 			out, err := call(r, api.BackupStart, api.BackupModuleIn{Module: r.module()})
-			if len(out.Runs) == 1 && out.Runs[0].State != api.RunFailed {
-				return backupRunURL(out.Runs[0]), err
+			if err != nil {
+				return "", err
 			}
-			return back.URL, cmp.Or(err, skippedBackupsError(out.Runs))
+			if len(out.Runs) == 1 && out.Runs[0].State != api.RunFailed {
+				return backupRunURL(out.Runs[0]), nil
+			}
+			return back.URL, skippedBackupsError(out.Runs)
 		},
 	}, nil
 }
@@ -68,6 +70,9 @@ func planScanBackups(r *request) (*plan, error) {
 
 func planCancelBackupRun(r *request) (*plan, error) {
 	run, err := call(r, api.BackupRunShow, api.BackupRunRef{Module: r.module(), ID: r.http.PathValue("backupRun")})
+	if err != nil {
+		return nil, err
+	}
 	p := &plan{
 		Title: "Cancel the " + run.DescribeKind() + " of " + run.Module, Verb: "Cancel the " + run.DescribeKind(), Back: r.backToTab("Data"),
 		Steps: []planStep{{Title: "stop the " + run.DescribeKind() + " that " + operatorName(run.By) + " started, and undo its changes"}},
@@ -76,12 +81,15 @@ func planCancelBackupRun(r *request) (*plan, error) {
 	if run.State != api.RunRunning {
 		p.Nothing = "the " + run.DescribeKind() + " has ended"
 	}
-	return p, err
+	return p, nil
 }
 
 // planRecoveryKey only shows a new key. The form for the target registers it, which proves that the operator has a copy.
 func planRecoveryKey(r *request) (*plan, error) {
 	backups, err := call(r, api.BackupShow, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	p := &plan{
 		Title: "Create a recovery key", Verb: "Create", Back: backToBackups,
 		Steps: []planStep{{Title: "generate a key and show it once", Detail: "It is in use once you paste it into the form for the backup target."}},
@@ -99,7 +107,7 @@ func planRecoveryKey(r *request) (*plan, error) {
 	if backups.Key != nil {
 		p.Blocked = []api.Blocked{{Message: "the mesh already has a recovery key", Remedy: "if it is lost: mesh backup key --replace"}}
 	}
-	return p, err
+	return p, nil
 }
 
 func backupTargetForm(r *request) (*form, error) {
@@ -129,6 +137,9 @@ func planBackupTarget(r *request) (*plan, error) {
 		return nil, invalidField("key", "%v", err)
 	}
 	backups, err := call(r, api.BackupShow, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	if backups.Key != nil && backups.Key.Recipient != key.Recipient() {
 		return nil, invalidField("key", "this is not the mesh's recovery key, which %s created on %s", backups.Key.MadeBy, backups.Key.Made.Format(time.DateOnly))
 	}
@@ -145,7 +156,7 @@ func planBackupTarget(r *request) (*plan, error) {
 		}
 		return startsRun(api.BackupTargetSet, api.BackupTargetIn{Target: target, Secret: key.TargetSecret(), Recipient: key.Recipient()})(r)
 	}
-	return p, err
+	return p, nil
 }
 
 // checkTarget attributes each problem of a target to its field.
@@ -170,6 +181,9 @@ func (r *request) checkTarget(target api.BackupTarget) error {
 
 func backupScheduleForm(r *request) (*form, error) {
 	status, err := call(r, api.BackupStatusShow, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	policy := status.Policy
 	kept := func(name, label string, n int) field {
 		return field{Name: name, Label: label, Kind: fieldNumber, Value: strconv.Itoa(n), Required: true}
@@ -180,7 +194,7 @@ func backupScheduleForm(r *request) (*form, error) {
 		kept("last", "Newest backups to keep", policy.Keep.Last), kept("daily", "Daily backups to keep", policy.Keep.Daily),
 		kept("weekly", "Weekly backups to keep", policy.Keep.Weekly), kept("monthly", "Monthly backups to keep", policy.Keep.Monthly),
 		{Name: "exclude", Label: "Excluded modules", Value: strings.Join(policy.Exclude, ", "), Help: "Names, in which * matches any text."},
-	}}, err
+	}}, nil
 }
 
 func planBackupSchedule(r *request) (*plan, error) {

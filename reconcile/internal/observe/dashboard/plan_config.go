@@ -16,6 +16,9 @@ func variableForm(r *request) (*form, error) {
 	value := field{Name: "value", Label: "Value", Kind: fieldLines, Secret: true, Help: "It is stored encrypted in the mesh, not in git."}
 	plain := plainField
 	current, err := callIfAllowed(r, api.ConfigList, api.ConfigRef{Module: r.module()})
+	if err != nil {
+		return nil, err
+	}
 	for _, v := range current.Variables {
 		if v.Name == r.Query("name") && v.Plain {
 			value.Value, plain.Value = v.Value, checked
@@ -23,7 +26,7 @@ func variableForm(r *request) (*form, error) {
 	}
 	return &form{Title: "Set a variable of " + r.module(), Back: r.backToTab("Settings"), Fields: []field{
 		{Name: "name", Label: "Name", Value: r.Query("name"), Required: true}, value, plain,
-	}}, err
+	}}, nil
 }
 
 func planVariable(r *request) (*plan, error) {
@@ -99,6 +102,9 @@ func (r *request) planConfig(blamed string, in api.ConfigChangeIn) (*plan, error
 	}
 	in.Module, in.Plain = m.Module, r.value(plainField.Name) != ""
 	current, err := callIfAllowed(r, api.ConfigList, in.ConfigRef)
+	if err != nil {
+		return nil, err
+	}
 	p := callPlan("Change the config of "+m.Module, "Save", r.backToTab("Settings"), api.ConfigChange, in)
 	for _, name := range slices.Sorted(maps.Keys(in.Set)) {
 		step := planStep{Title: "add " + name, Detail: "(secret)"}
@@ -115,20 +121,26 @@ func (r *request) planConfig(blamed string, in api.ConfigChangeIn) (*plan, error
 	for _, name := range in.Unset {
 		p.Steps = append(p.Steps, planStep{Title: "remove " + name})
 	}
-	return p.blaming(blamed).thenDeploy(m), err
+	return p.blaming(blamed).thenDeploy(m), nil
 }
 
 func secretForm(r *request) (*form, error) {
 	m, err := r.loadModule("")
+	if err != nil {
+		return nil, err
+	}
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(m.Secrets)), func(name string) bool { return !m.Secrets[name].Given })
 	return &form{Title: "Set a secret of " + m.Module, Back: r.backToTab("Settings"), Fields: []field{
 		{Name: "name", Label: "Secret", Kind: fieldChoice, Choices: choices(names...), Value: r.Query("name"), Help: "module.json declares these."},
 		{Name: "value", Label: "Value", Kind: fieldLines, Secret: true, Required: true, Help: "It is sealed to the module's nodes, and the dashboard never shows it."},
-	}}, err
+	}}, nil
 }
 
 func planSecret(r *request) (*plan, error) {
 	m, err := r.loadModule("")
+	if err != nil {
+		return nil, err
+	}
 	in := api.SecretGiveIn{Module: m.Module, Name: r.value("name"), Value: []byte(trimSingleLine(r.value("value")))}
 	p := &plan{Title: "Set a secret of " + m.Module, Verb: "Save", Back: r.backToTab("Settings")}
 	nodes := []string{""} // selects all nodes, present and future
@@ -155,16 +167,19 @@ func planSecret(r *request) (*plan, error) {
 		}
 		return p.Back.URL, nil
 	}
-	return p.blaming("value").thenDeploy(m), err
+	return p.blaming("value").thenDeploy(m), nil
 }
 
 func planRotateSecret(r *request) (*plan, error) {
 	m, err := r.loadModule("")
+	if err != nil {
+		return nil, err
+	}
 	in := api.SecretRotateIn{Module: m.Module, Name: r.Query("name")}
 	if secret, declared := m.Secrets[in.Name]; !declared || secret.Given {
-		return &plan{Title: "Rotate a secret", Back: r.backToTab("Settings"), Nothing: "choose one of the module's generated secrets"}, err
+		return &plan{Title: "Rotate a secret", Back: r.backToTab("Settings"), Nothing: "choose one of the module's generated secrets"}, nil
 	}
 	p := callPlan("Rotate a secret of "+m.Module, "Rotate", r.backToTab("Settings"), api.SecretRotate, in, planStep{Title: "generate a new value for " + in.Name})
 	p.warn("the old value is lost", "data that the application encrypted with it becomes unreadable")
-	return p.thenDeploy(m), err
+	return p.thenDeploy(m), nil
 }

@@ -65,18 +65,24 @@ func hostName(typed string) string { return strings.ToLower(schema.ASCIIHostName
 // noteDNS adds where a host name points. It is not a step, so a change in DNS leaves the plan current.
 func (r *request) noteDNS(p *plan, host string) error {
 	domains, err := callIfAllowed(r, api.DomainList, api.None{})
+	if err != nil {
+		return err
+	}
 	p.warn(host+" "+dnscheck.Describe(r.ctx, r.dns.resolver, host, domains.Ingresses), "")
-	return err
+	return nil
 }
 
 func planRemoveDomain(r *request) (*plan, error) {
 	m, err := r.loadModule("")
+	if err != nil {
+		return nil, err
+	}
 	in := api.Domain{Module: m.Module, Host: r.Query("host")}
 	if in.Host == "" {
-		return &plan{Title: "Remove a domain", Back: r.backToTab("Domains"), Nothing: "choose one of the module's domains"}, err
+		return &plan{Title: "Remove a domain", Back: r.backToTab("Domains"), Nothing: "choose one of the module's domains"}, nil
 	}
 	step := planStep{Title: "remove the name " + in.Host}
-	return callPlan("Remove a domain of "+m.Module, "Remove", r.backToTab("Domains"), api.DomainRemove, in, step).thenDeploy(m), err
+	return callPlan("Remove a domain of "+m.Module, "Remove", r.backToTab("Domains"), api.DomainRemove, in, step).thenDeploy(m), nil
 }
 
 func defaultDomainForm(r *request) (*form, error) {
@@ -100,6 +106,9 @@ const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
 
 func acmeForm(r *request) (*form, error) {
 	list, err := call(r, api.CertificateList, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	current := cmp.Or(list.ACME, &api.ACME{Directory: letsEncrypt})
 	return &form{Title: "Order certificates by ACME", Help: "The CA must be able to reach an ingress on port 80.", Back: backToDomains, Fields: []field{
 		{Name: "directory", Label: "Directory URL", Value: current.Directory, Help: "Empty turns ACME off."},
@@ -109,7 +118,7 @@ func acmeForm(r *request) (*form, error) {
 		{Name: "eab-id", Label: "Key ID of an external account binding", Help: "Only if the CA requires one."},
 		{Name: "eab-key", Label: "Key of that binding", Secret: true},
 		{Name: "agreed", Label: "I accept the CA's terms of service", Kind: fieldCheckbox},
-	}}, err
+	}}, nil
 }
 
 func planACME(r *request) (*plan, error) {

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -41,10 +40,13 @@ func (p *plan) thenDeploy(m moduleHeader) *plan {
 	apply := p.apply
 	p.apply = func(r *request) (string, error) {
 		location, err := apply(r)
+		if err != nil {
+			return "", err
+		}
 		if r.Can(api.ReleaseStart.Action) && m.Manifest != "" && len(m.Replicas.Nodes) > 0 {
 			location = moduleURL(m.Module) + "/apply?saved=1"
 		}
-		return location, err
+		return location, nil
 	}
 	return p
 }
@@ -71,8 +73,11 @@ func planCancelRelease(r *request) (*plan, error) {
 func planRunJob(r *request) (*plan, error) {
 	in, back := api.JobStartIn{Module: r.module(), Job: r.Query("job")}, r.backToTab("Jobs")
 	list, err := call(r, api.JobList, api.JobListIn{Module: in.Module})
+	if err != nil {
+		return nil, err
+	}
 	if !slices.ContainsFunc(list.Jobs, func(j api.Job) bool { return j.Name == in.Job }) {
-		return &plan{Title: "Run a job", Back: back, Nothing: "choose one of the module's deployed jobs"}, err
+		return &plan{Title: "Run a job", Back: back, Nothing: "choose one of the module's deployed jobs"}, nil
 	}
 	return &plan{
 		Title: "Run " + in.Job, Verb: "Run", Back: back, Steps: []planStep{{Title: "run " + in.Module + "/" + in.Job + " once, on one of the module's nodes"}},
@@ -89,9 +94,12 @@ func planRunJob(r *request) (*plan, error) {
 func planCancelJob(r *request) (*plan, error) {
 	ref := api.JobRunRef{Module: r.module(), ID: r.http.PathValue("run")}
 	list, err := call(r, api.JobRuns, api.JobRunsIn{Module: ref.Module, Limit: api.MaxPageSize})
+	if err != nil {
+		return nil, err
+	}
 	i := slices.IndexFunc(list.Runs, func(run api.JobRun) bool { return run.ID == ref.ID })
 	if i < 0 {
-		return nil, cmp.Or(err, error(errNoPage))
+		return nil, errNoPage
 	}
 	run := list.Runs[i]
 	p := callPlan("Cancel "+run.Job, "Cancel the run", r.backToTab("Jobs"), api.JobCancel, ref, planStep{Title: "stop " + run.Job + " on " + run.Node})

@@ -86,6 +86,9 @@ func planDrain(r *request) (*plan, error) {
 		return nil, err
 	}
 	pending, err := r.planOfNode(node.Label)
+	if err != nil {
+		return nil, err
+	}
 	p := &plan{Title: "Drain " + node.Label, Verb: "Drain", Back: node, Steps: []planStep{{Title: "cordon " + node.Label}}}
 	for _, m := range preview.Modules {
 		effect, notes := m.Describe()
@@ -96,5 +99,5 @@ func planDrain(r *request) (*plan, error) {
 	p.apply = func(r *request) (string, error) {
 		return startOperation(r, api.OperationDrain, api.NodeDrainIn{Node: node.Label, Modules: preview.Off()})
 	}
-	return p, err
+	return p, nil
 }

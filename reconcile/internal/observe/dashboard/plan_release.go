@@ -85,6 +85,9 @@ func (r *request) currentPlacement(m moduleHeader) (*api.PlaceIn, error) {
 	}
 	place := &api.PlaceIn{Module: m.Module}
 	list, err := callIfAllowed(r, api.ReservationList, api.ReservationListIn{Module: m.Module})
+	if err != nil {
+		return nil, err
+	}
 	for i, reservation := range list.Reservations {
 		if i > 0 && reservation.Wanted.Pool != place.Pool {
 			return nil, &api.Error{
@@ -94,7 +97,7 @@ func (r *request) currentPlacement(m moduleHeader) (*api.PlaceIn, error) {
 		}
 		place.Pool, place.Tenant = reservation.Wanted.Pool, reservation.Wanted.Tenant
 	}
-	return place, err
+	return place, nil
 }
 
 func backToModule(m moduleHeader) link { return link{Label: m.Module, URL: moduleURL(m.Module)} }

@@ -18,6 +18,9 @@ func planRemove(r *request) (*plan, error) {
 	dryRun := in
 	dryRun.DryRun = true
 	preview, err := call(r, api.ModuleRemove, dryRun)
+	if err != nil {
+		return nil, err
+	}
 	p := &plan{Title: "Remove " + in.Module, Verb: "Remove", Back: link{Label: in.Module, URL: moduleURL(in.Module)}, TypedName: in.Module}
 	for _, item := range preview.Removed {
 		p.Steps = append(p.Steps, planStep{Title: "remove " + item})
@@ -31,7 +34,7 @@ func planRemove(r *request) (*plan, error) {
 	p.apply = func(r *request) (string, error) {
 		return startOperation(r, api.OperationRemove, api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData, NoBackup: in.NoBackup, Confirmed: preview.Removed})
 	}
-	return p, err
+	return p, nil
 }
 
 func planCancelRemoval(r *request) (*plan, error) {
@@ -41,6 +44,9 @@ func planCancelRemoval(r *request) (*plan, error) {
 	}
 	title := "Cancel the removal of " + m.Module
 	active, err := call(r, api.OperationList, api.OperationListIn{Module: m.Module, Active: true})
+	if err != nil {
+		return nil, err
+	}
 	for _, op := range active.Operations {
 		if op.Kind == api.KindRemove {
 			p := callPlan(title, "Cancel the removal", link{Label: "Removal", URL: operationURL(op)}, api.OperationCancel, api.OperationCancelIn{ID: op.ID},
@@ -49,5 +55,5 @@ func planCancelRemoval(r *request) (*plan, error) {
 			return p, nil
 		}
 	}
-	return &plan{Title: title, Back: backToModule(m), Nothing: "no removal is in progress"}, err
+	return &plan{Title: title, Back: backToModule(m), Nothing: "no removal is in progress"}, nil
 }

@@ -15,6 +15,9 @@ func planRestart(r *request) (*plan, error) {
 		return nil, err
 	}
 	running, err := call(r, api.ResourceRunning, api.Target{Module: m.Module})
+	if err != nil {
+		return nil, err
+	}
 	p := &plan{
 		Title: "Restart " + m.Module, Verb: "Restart", Back: backToModule(m),
 		Warnings: []api.PlanWarning{{Message: "nodes restart one at a time, and the first failure stops the rest"}},
@@ -30,5 +33,5 @@ func planRestart(r *request) (*plan, error) {
 		}
 		p.Steps = append(p.Steps, step)
 	}
-	return p, err
+	return p, nil
 }

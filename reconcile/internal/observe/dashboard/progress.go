@@ -101,10 +101,13 @@ func (r *request) findDeploy() (*api.Operation, error) {
 	}
 	if id == 0 {
 		list, err := callIfAllowed(r, api.OperationList, api.OperationListIn{Module: r.module()})
+		if err != nil {
+			return nil, err
+		}
 		if i := slices.IndexFunc(list.Operations, isDeploy); i >= 0 {
 			return &list.Operations[i], nil
 		}
-		return nil, err
+		return nil, nil
 	}
 	op, err := call(r, api.OperationWatch, api.OperationWatchIn{ID: id})
 	if err != nil {

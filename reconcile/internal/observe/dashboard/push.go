@@ -84,8 +84,11 @@ func nodePushPage(r *request) (page, error) {
 	}
 	node := r.backToNode()
 	out, err := call(r, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{node.Label: generation}, NoWait: true})
+	if err != nil {
+		return page{}, err
+	}
 	if len(out.Nodes) == 0 {
-		return page{}, cmp.Or[error](err, api.NoNode(node.Label))
+		return page{}, api.NoNode(node.Label)
 	}
 	p := operationProgress{Operation: api.Operation{State: api.OperationRunning, Step: api.DrainPush}, Back: node, Again: node.URL + "/push"}
 	if out.Done {

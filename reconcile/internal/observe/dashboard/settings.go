@@ -71,6 +71,9 @@ func (r *request) secretRows(m moduleHeader) (rows []secretRow, err error) {
 		return nil, nil
 	}
 	stored, err := listIfAllowed(r, api.SecretList, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	for _, name := range slices.Sorted(maps.Keys(m.Secrets)) {
 		row := secretRow{OwnSecret: m.Secrets[name], Name: name}
 		for _, s := range stored.Secrets {
@@ -80,7 +83,7 @@ func (r *request) secretRows(m moduleHeader) (rows []secretRow, err error) {
 		}
 		rows = append(rows, row)
 	}
-	return rows, err
+	return rows, nil
 }
 
 // settingField prefixes the fields of settings, whose names could be those of a plan's hidden fields.
@@ -88,6 +91,9 @@ const settingField = "setting-"
 
 func settingsForm(r *request) (*form, error) {
 	m, err := r.loadModule("")
+	if err != nil {
+		return nil, err
+	}
 	f := &form{Title: "Change the settings of " + m.Module, Help: "An empty field selects the default.", Back: r.backToTab("Settings")}
 	for _, setting := range m.Settings {
 		row := newSettingRow(setting)
@@ -104,7 +110,7 @@ func settingsForm(r *request) (*form, error) {
 		}
 		f.Fields = append(f.Fields, each)
 	}
-	return f, err
+	return f, nil
 }
 
 func allowedValues(setting schema.Setting) []string {

@@ -75,6 +75,9 @@ func (r *request) terminalChoices(reported []api.DeployedResource) (nodes []stri
 	if api.HasCode(err, api.CodeNotFound) {
 		return nil, nil, nil // the nodes have yet to report that the module was removed or stopped
 	}
+	if err != nil {
+		return nil, nil, err
+	}
 	for _, node := range running.Nodes {
 		for _, resource := range node.Resources {
 			_, name, _ := strings.Cut(resource.ID, "/")
@@ -87,5 +90,5 @@ func (r *request) terminalChoices(reported []api.DeployedResource) (nodes []stri
 			}
 		}
 	}
-	return nodes, choices, err
+	return nodes, choices, nil
 }

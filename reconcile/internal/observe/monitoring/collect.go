@@ -34,6 +34,9 @@ func (m *Monitoring) collect(ctx context.Context) series {
 
 func (m *Monitoring) collectNodes(ctx context.Context, s *series) error {
 	nodes, err := readNodes(ctx, m.ext.Store)
+	if err != nil {
+		return err
+	}
 	for _, n := range nodes {
 		total := n.describe().Total
 		s.addBool(nodeUp, n.reachable, n.node)
@@ -45,11 +48,14 @@ func (m *Monitoring) collectNodes(ctx context.Context, s *series) error {
 		s.addBytes(nodeDiskUsed, n.used.Disk, n.node)
 		s.addBytes(nodeDisk, total.Disk, n.node)
 	}
-	return err
+	return nil
 }
 
 func (m *Monitoring) collectWorkloads(ctx context.Context, s *series) error {
 	workloads, err := readWorkloads(ctx, m.ext.Store, api.WorkloadUsageIn{})
+	if err != nil {
+		return err
+	}
 	for _, w := range workloads {
 		labels := []string{w.Module, w.Node, w.Resource}
 		s.addBool(workloadHealthy, schema.ResourceStatus{Phase: w.Phase}.Ready(), labels...)
@@ -59,7 +65,7 @@ func (m *Monitoring) collectWorkloads(ctx context.Context, s *series) error {
 		s.addBytes(workloadMemoryUsed, w.Used.Memory, labels...)
 		s.addBytes(workloadMemoryLimit, w.Limit.Memory, labels...)
 	}
-	return err
+	return nil
 }
 
 func (m *Monitoring) collectStatus(ctx context.Context, s *series) error {
@@ -101,6 +107,9 @@ func (m *Monitoring) collectStatus(ctx context.Context, s *series) error {
 
 func (m *Monitoring) collectReleases(ctx context.Context, s *series) error {
 	modules, err := releases.Summaries(ctx, m.ext.Store)
+	if err != nil {
+		return err
+	}
 	for _, r := range modules {
 		s.add(releasesUnfinished, float64(r.Unfinished), r.Module)
 		s.add(releaseAge, r.UnfinishedFor.Seconds(), r.Module)
@@ -110,11 +119,14 @@ func (m *Monitoring) collectReleases(ctx context.Context, s *series) error {
 			s.add(releaseDuration, r.Last.Finished.Sub(r.Last.Created).Seconds(), r.Module)
 		}
 	}
-	return err
+	return nil
 }
 
 func (m *Monitoring) collectJobs(ctx context.Context, s *series) error {
 	deployed, err := jobs.Summaries(ctx, m.ext.Store)
+	if err != nil {
+		return err
+	}
 	for _, j := range deployed {
 		s.add(jobActive, float64(j.Active), j.Module, j.Job)
 		s.addTime(jobNext, j.Next, j.Module, j.Job)
@@ -126,11 +138,14 @@ func (m *Monitoring) collectJobs(ctx context.Context, s *series) error {
 			s.add(jobDuration, j.LastEnded.Sub(*j.LastStarted).Seconds(), j.Module, j.Job)
 		}
 	}
-	return err
+	return nil
 }
 
 func (m *Monitoring) collectRouteCertificates(ctx context.Context, s *series) error {
 	listed, err := api.CertificateList.Do(ctx, m.ext.API, api.None{})
+	if err != nil {
+		return err
+	}
 	failed := map[string]bool{}
 	for _, c := range listed.Certificates {
 		if c.Source != api.CertificateFromOperator {
@@ -145,7 +160,7 @@ func (m *Monitoring) collectRouteCertificates(ctx context.Context, s *series) er
 	for host := range failed {
 		s.addBool(orderFailed, failed[host], host)
 	}
-	return err
+	return nil
 }
 
 // expiryCacheTime is how long server certificates are cached, because reading them takes a connection to each server.

@@ -83,12 +83,15 @@ func nilIfZero(n int64) *int64 {
 
 func listNodeUsage(ctx context.Context, c *extension.MethodContext, in api.NodeUsageIn) (api.NodeUsageOut, error) {
 	nodes, err := readNodes(ctx, c.Tx, in.Nodes...)
+	if err != nil {
+		return api.NodeUsageOut{}, err
+	}
 	nodes = slices.DeleteFunc(nodes, func(n nodeSample) bool { return !c.Scope.Node(n.node) })
 	out := api.NodeUsageOut{Nodes: make([]api.NodeUsage, len(nodes))}
 	for i, n := range nodes {
 		out.Nodes[i] = n.describe()
 	}
-	return out, err
+	return out, nil
 }
 
 func listWorkloadUsage(ctx context.Context, c *extension.MethodContext, in api.WorkloadUsageIn) (api.WorkloadUsageOut, error) {
@@ -98,8 +101,11 @@ func listWorkloadUsage(ctx context.Context, c *extension.MethodContext, in api.W
 		}
 	}
 	workloads, err := readWorkloads(ctx, c.Tx, in)
+	if err != nil {
+		return api.WorkloadUsageOut{}, err
+	}
 	workloads = slices.DeleteFunc(workloads, func(w api.WorkloadUsage) bool { return !c.Scope.Module(w.Module) && !c.Scope.Node(w.Node) })
-	return api.WorkloadUsageOut{Workloads: workloads}, err
+	return api.WorkloadUsageOut{Workloads: workloads}, nil
 }
 
 // readWorkloads returns the matching containers and services on reachable nodes, sorted and without duplicates.

@@ -19,13 +19,16 @@ func (s *statusService) listBehindNodes(ctx context.Context, c *extension.Method
 	}
 	behind = slices.DeleteFunc(behind, func(n api.BehindNode) bool { return !c.Scope.Node(n.Node) })
 	observed, err := delivery.Observe(ctx, c.Store, delivery.NodeFilter{Scope: c.Scope}, c.Clock.Now())
+	if err != nil {
+		return nil, err
+	}
 	for _, node := range observed {
 		if limited := explainBehindModules(node); len(limited.Reasons) > 0 && !c.Scope.Node(node.Name) {
 			behind = append(behind, limited)
 		}
 	}
 	slices.SortFunc(behind, func(a, b api.BehindNode) int { return strings.Compare(a.Node, b.Node) })
-	return behind, err
+	return behind, nil
 }
 
 func explainBehindModules(node delivery.ObservedNode) api.BehindNode {

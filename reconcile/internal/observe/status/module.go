@@ -98,6 +98,9 @@ func (s *statusService) addDependencies(ctx context.Context, c *extension.Method
 		return nil
 	}
 	activeRegistry, err := inventory.RegistryInUse(ctx, c.Store)
+	if err != nil {
+		return err
+	}
 	deps := graph.New(parts)
 	detail.Provides = provisionNames(parts[at])
 	for _, requirement := range parts[at].Requires {
@@ -109,5 +112,5 @@ func (s *statusService) addDependencies(ctx context.Context, c *extension.Method
 			detail.Dependents = append(detail.Dependents, part.Name)
 		}
 	}
-	return err
+	return nil
 }

@@ -18,6 +18,9 @@ import (
 func nodeOverview(ctx context.Context, c *extension.MethodContext, in api.NodeOverviewIn) (api.NodeOverviewOut, error) {
 	out := api.NodeOverviewOut{Totals: map[string]int{}}
 	nodes, err := delivery.Observe(ctx, c.Tx, delivery.NodeFilter{Scope: c.Scope}, c.Clock.Now())
+	if err != nil {
+		return api.NodeOverviewOut{}, err
+	}
 	search := newSearch(in.Search)
 	var troubled, others []*api.NodeSummary
 	for _, node := range nodes {
@@ -35,7 +38,7 @@ func nodeOverview(ctx context.Context, c *extension.MethodContext, in api.NodeOv
 		}
 	}
 	out.Total, out.Nodes = len(troubled)+len(others), pageOf(slices.Concat(troubled, others), in.Page)
-	return out, err
+	return out, nil
 }
 
 func nodeSearchText(node api.Node) []string {

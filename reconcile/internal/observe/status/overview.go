@@ -98,12 +98,15 @@ func (s *statusService) loadModuleHistory(ctx context.Context, q extension.Query
 		return err
 	}
 	schedules, err := jobs.Schedules(ctx, q)
+	if err != nil {
+		return err
+	}
 	snap.schedules = map[string][]jobs.Schedule{}
 	for _, schedule := range schedules {
 		module := schema.ModuleOf(schedule.Job)
 		snap.schedules[module] = append(snap.schedules[module], schedule)
 	}
-	return err
+	return nil
 }
 
 // loadVersions reads the newest and running manifests, and the descriptions of the commits.

@@ -41,10 +41,13 @@ SELECT ARRAY(SELECT module FROM mesh.failing_modules UNION SELECT module FROM me
 		return distinctNonEmpty(modules), nil
 	}
 	observed, err := delivery.Observe(ctx, c.Store, delivery.NodeFilter{Names: nodes}, c.Clock.Now())
+	if err != nil {
+		return nil, err
+	}
 	for _, node := range observed { // a module may still run where it is no longer assigned
 		for _, on := range node.Modules {
 			modules = append(modules, on.Module)
 		}
 	}
-	return distinctNonEmpty(modules), err
+	return distinctNonEmpty(modules), nil
 }

@@ -71,8 +71,11 @@ func (t *deploymentTracer) loadModuleAndNodeStatuses(ctx context.Context) (err e
 		return err
 	}
 	nodes, err := delivery.Observe(ctx, t.c.Store, delivery.NodeFilter{Scope: t.c.Scope}, t.c.Clock.Now())
+	if err != nil {
+		return err
+	}
 	t.nodes = delivery.APINodes(nodes)
-	return err
+	return nil
 }
 
 func (t *deploymentTracer) hasNode(name string) bool {

@@ -97,6 +97,9 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 		return nil, err
 	}
 	findings, err := findFailingActions(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
 	for _, e := range all {
 		if e.BackupFailure != "" {
 			findings = append(findings, api.Finding{
@@ -111,5 +114,5 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 			})
 		}
 	}
-	return findings, err
+	return findings, nil
 }

@@ -13,10 +13,13 @@ func pausePromoted(ctx context.Context, run *extension.Run, sources []source) er
 		return nil
 	}
 	promoted, err := ports.BuildsOf(run.Context).Promoted(ctx, run.Store)
+	if err != nil {
+		return err
+	}
 	for i, s := range sources {
 		if promoted[s.Module] != "" {
 			sources[i].Active = false
 		}
 	}
-	return err
+	return nil
 }

@@ -26,9 +26,12 @@ func watchLog(ctx context.Context, c *extension.MethodContext, in api.JobLogIn) 
 	defer cancel()
 	for {
 		out, err := readLog(ctx, c.Store, run.ID, max(0, in.From))
+		if err != nil {
+			return api.JobLogOut{}, err
+		}
 		news := out.Text != "" || out.Run.Done() || out.Run.State != run.State
-		if err != nil || news || !in.Wait || !backoff.Sleep(waiting, watchInterval) {
-			return out, err
+		if news || !in.Wait || !backoff.Sleep(waiting, watchInterval) {
+			return out, nil
 		}
 	}
 }

@@ -130,16 +130,22 @@ func checkDataUsable(ctx context.Context, tx pgx.Tx, module string) error {
 		return err
 	}
 	conflicts, err := moduledata.ReadConflicts(ctx, tx)
-	if len(conflicts) == 0 {
+	if err != nil {
 		return err
 	}
+	if len(conflicts) == 0 {
+		return nil
+	}
 	shares, err := inventory.Shares(ctx, tx)
+	if err != nil {
+		return err
+	}
 	for _, owner := range append(slices.Collect(maps.Values(shares[module])), module) {
 		if conflict := conflicts.Of(owner); conflict != nil {
 			return conflict.Refusal()
 		}
 	}
-	return err
+	return nil
 }
 
 func findDeployed(ctx context.Context, q extension.Queryer, in api.JobStartIn) (deployedJob, error) {
@@ -190,11 +196,14 @@ func lookupLastRuns(ctx context.Context, q extension.Queryer, jobs []deployedJob
 	runs, err := queryRuns(ctx, q, `
 WHERE id = ANY(ARRAY(SELECT (SELECT id FROM mesh.job_runs
   WHERE module = split_part(name, '/', 1) AND job = split_part(name, '/', 2) AND state <> 'skipped'`+latestRunSQL+`) FROM unnest($1::text[]) name))`, ids)
+	if err != nil {
+		return nil, err
+	}
 	last := map[string]*api.JobRun{}
 	for i := range runs {
 		last[jobOf(runs[i])] = &runs[i]
 	}
-	return last, err
+	return last, nil
 }
 
 // lookupRun returns the run that ref names, or nil.

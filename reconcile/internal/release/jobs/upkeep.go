@@ -52,6 +52,9 @@ UPDATE mesh.job_runs SET state = $1, message = $2, payload = NULL, ended_at = me
 // checkSchedules reports the scheduled jobs that are overdue or whose last run did not succeed.
 func checkSchedules(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	schedules, err := Schedules(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
 	for _, s := range schedules {
 		if s.Overdue {
 			findings = append(findings, api.Finding{
@@ -66,7 +69,7 @@ func checkSchedules(ctx context.Context, c *extension.Context) (findings []api.F
 			})
 		}
 	}
-	return findings, err
+	return findings, nil
 }
 
 // ForgetModule deletes the finished runs of a module that has been removed.

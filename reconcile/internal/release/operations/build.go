@@ -20,11 +20,14 @@ import (
 
 func listModules(ctx context.Context, r *runner) (map[string]api.ModuleStatus, error) {
 	list, err := api.ModuleList.Do(ctx, r.API, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	modules := map[string]api.ModuleStatus{}
 	for _, module := range list.Modules {
 		modules[module.Module] = module
 	}
-	return modules, err
+	return modules, nil
 }
 
 // pollSource has the catalogue poll the module's repository, and then decides what to build.
@@ -113,8 +116,11 @@ func (d *deploy) chooseBuilds(ctx context.Context, r *runner, stale bool) error 
 		return err
 	}
 	graph, err := api.ModuleGraph.Do(ctx, r.API, api.GraphIn{})
+	if err != nil {
+		return err
+	}
 	d.Unbuilt = append(d.Unbuilt, unbuiltDependencies(r.Module, graph.Edges, modules)...)
-	return err
+	return nil
 }
 
 // notePromotion explains why a deploy does not build the ref's newest commit.
@@ -172,10 +178,13 @@ func findSnapshotCommit(ctx context.Context, r *runner, digest string) (string, 
 
 func findSnapshot(ctx context.Context, r *runner) (api.Snapshot, error) {
 	list, err := api.SnapshotList.Do(ctx, r.API, api.None{})
+	if err != nil {
+		return api.Snapshot{}, err
+	}
 	if i := slices.IndexFunc(list.Snapshots, func(s api.Snapshot) bool { return s.Module == r.Module }); i >= 0 {
 		return list.Snapshots[i], nil
 	}
-	return api.Snapshot{}, cmp.Or[error](err, &api.Error{Code: api.CodeNotFound, Message: r.Module + " has no snapshot", Remedy: "mesh launch uploads one"})
+	return api.Snapshot{}, &api.Error{Code: api.CodeNotFound, Message: r.Module + " has no snapshot", Remedy: "mesh launch uploads one"}
 }
 
 // authorizeCommit guards a commit that the catalogue has not seen on the watched ref. It may be on a branch that nobody has

@@ -84,11 +84,14 @@ func readOtherDeploys(ctx context.Context, q extension.Queryer, r commitRun) ([]
 	others, err := query(ctx, q, ofRepository+` AND (finished_at IS NULL OR id IN (
   SELECT id FROM mesh.operations WHERE `+ofRepository+` AND task->'order' ? 'began' ORDER BY id DESC LIMIT $3))`,
 		r.ID, r.Request.Repository, comparedDeploys)
+	if err != nil {
+		return nil, err
+	}
 	others = slices.DeleteFunc(others, func(op *operation) bool { return op.Kind != api.KindDeployAll })
 	slices.SortFunc(others, func(a, b *operation) int {
 		return b.task.(*deployAll).Order.Turn.Compare(a.task.(*deployAll).Order.Turn)
 	})
-	return others, err
+	return others, nil
 }
 
 // follows reports whether a's commit is later than b's. Each was in the watched ref when it was read, so one that the other's read
@@ -152,6 +155,9 @@ func findNewerRelease(ctx context.Context, q extension.Queryer, c *commitReader)
 		modules = append(modules, s.Module)
 	}
 	replicas, err := readReplicas(ctx, q, modules)
+	if err != nil {
+		return "", err
+	}
 	for _, module := range modules {
 		for _, replica := range replicas[module] {
 			if slices.Contains(c.Newer, replica.source.Commit) && !replica.pinned {
@@ -159,5 +165,5 @@ func findNewerRelease(ctx context.Context, q extension.Queryer, c *commitReader)
 			}
 		}
 	}
-	return "", err
+	return "", nil
 }

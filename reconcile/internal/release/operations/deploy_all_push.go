@@ -117,12 +117,15 @@ func planHashes(plan api.PlanOut, selected func(api.NodePlan) bool) map[string]s
 // readEarlier finds the releases that may yet take a changed module's version back, although the plan has nothing left to send.
 func (p *commitPush) readEarlier(ctx context.Context, r commitRun) error {
 	active, err := api.ReleaseList.Do(ctx, r.API, api.ReleaseListIn{Active: true, Limit: 1000})
+	if err != nil {
+		return err
+	}
 	for _, release := range active.Releases {
 		if r.Order.Changed[release.Module] && release.Kind == api.ReleaseDeploy {
 			set(&p.Earlier, release.Module, max(p.Earlier[release.Module], release.ID))
 		}
 	}
-	return err
+	return nil
 }
 
 // selectModules returns the repository's modules and those that its mesh.json has changed, except the ones that are held back.

@@ -170,13 +170,16 @@ func (p *commitPush) verifyPlaced(ctx context.Context, r commitRun, unassigned [
 		return nil
 	}
 	placements, err := r.Capacity.Placements(ctx, r.Store)
+	if err != nil {
+		return err
+	}
 	for _, placement := range placements {
 		isScheduled := placement.Wanted != nil && placement.Wanted.From.After(r.Clock.Now())
 		if slices.Contains(unassigned, placement.Module) && !isScheduled {
 			set(&p.Unserved, placement.Module, hold{Message: "no node fits its replicas", Remedy: "mesh place " + placement.Module + " --explain"})
 		}
 	}
-	return err
+	return nil
 }
 
 // report returns an error unless every changed module serves, or is held back on purpose.

@@ -33,8 +33,11 @@ func (d *deploy) checkImages(ctx context.Context, r *runner, manifest string) er
 		}
 	}
 	modules, err := listModules(ctx, r)
+	if err != nil {
+		return err
+	}
 	if module := modules[r.Module]; len(module.NewerImages) > 0 {
 		r.note("%s", module.DescribeNewerImages())
 	}
-	return err
+	return nil
 }

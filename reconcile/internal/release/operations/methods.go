@@ -100,8 +100,11 @@ func (s *service) update(ctx context.Context, c *extension.MethodContext, id int
 			return err
 		}
 		found, err := query(ctx, tx, `id = $1 AND finished_at IS NULL FOR UPDATE`, id)
-		if len(found) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(found) == 0 {
+			return nil
 		}
 		if err := change(tx, found[0]); err != nil {
 			return err
@@ -159,8 +162,11 @@ func list(ctx context.Context, c *extension.MethodContext, in api.OperationListI
 	found, err := query(ctx, c.Tx, `$1 IN ('', module) AND $2 IN ('', node) AND (finished_at IS NULL OR NOT $3)
   AND ($4::text[] IS NULL OR module = ANY($4) OR (module = '' AND node = ANY($5))) ORDER BY id DESC LIMIT $6`,
 		in.Module, in.Node, in.Active, c.Scope.IDs("module"), c.Scope.IDs("node"), cmp.Or(in.Limit, 20))
+	if err != nil {
+		return api.OperationListOut{}, err
+	}
 	for _, op := range found {
 		out.Operations = append(out.Operations, op.visibleTo(c.Caller, c.Scope))
 	}
-	return out, err
+	return out, nil
 }

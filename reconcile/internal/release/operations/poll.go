@@ -61,12 +61,15 @@ func (p poll) state(ctx context.Context, q extension.Queryer) (s pollState, _ er
 		return s, nil
 	}
 	environments, err := inventory.Environments(ctx, q)
+	if err != nil {
+		return pollState{}, err
+	}
 	for _, e := range environments {
 		if e.Name == p.Environment && slices.Contains(p.URLs, e.URL) {
 			s.pending, s.failed = s.pending || e.Pending, s.failed || e.State != repositoryOK
 		}
 	}
-	return s, err
+	return s, nil
 }
 
 const repositoryOK = "ok"

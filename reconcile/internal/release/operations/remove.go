@@ -174,8 +174,11 @@ func (t *removalTask) prepareToForget(ctx context.Context, r *runner) error {
 // cancelBuild ends a build whose result would bring the module back.
 func (t *removalTask) cancelBuild(ctx context.Context, r *runner) error {
 	id, err := builds.ActiveBuild(ctx, r.Store, r.Module)
-	if id == "" {
+	if err != nil {
 		return err
+	}
+	if id == "" {
+		return nil
 	}
 	if id != t.CancelledBuild {
 		if _, err := api.BuildCancel.Do(ctx, r.API, api.BuildCancelIn{ID: id}); err != nil && !api.HasCode(err, api.CodeConflict) {

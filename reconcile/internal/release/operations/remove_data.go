@@ -104,12 +104,15 @@ func (t *removalTask) awaitNodes(ctx context.Context, r *runner, mesh compose.Me
 		}
 	}
 	volumes, err := inventory.Volumes(ctx, r.Store, api.VolumeListIn{Module: r.Module})
+	if err != nil {
+		return err
+	}
 	for _, v := range volumes {
 		if v.InUse {
 			return r.wait(fmt.Sprintf("waiting for node %s to stop using its volume %s; mesh node show %[1]s", v.Node, v.Name))
 		}
 	}
-	return err
+	return nil
 }
 
 func describeUnreachable(node string) string {

@@ -116,12 +116,15 @@ func (s *service) planRemoval(ctx context.Context, tx pgx.Tx, in api.RemoveIn) (
 // lastRemoval returns a module's newest removal with the same choice about its data, or nil.
 func lastRemoval(ctx context.Context, q extension.Queryer, in api.RemoveIn) (*operation, error) {
 	found, err := query(ctx, q, `module = $1 AND status->>'kind' = $2 ORDER BY id DESC`, in.Module, api.KindRemove)
+	if err != nil {
+		return nil, err
+	}
 	for _, op := range found {
 		if plan := op.task.(*removalTask).Plan; plan.DeleteData == in.DeleteData && plan.NoBackup == in.NoBackup {
 			return op, nil
 		}
 	}
-	return nil, err
+	return nil, nil
 }
 
 // removeModule serves dry runs, and clients that poll instead of watching an operation.

@@ -248,12 +248,18 @@ func DescribeTenant(ctx context.Context, tx pgx.Tx, t *api.Tenant) error {
 		return nil
 	}
 	shares, err := removal.FindShares(ctx, tx, t.Name)
+	if err != nil {
+		return err
+	}
 	t.Left = strings.Join(append(shares.Leftovers(), d.Missed...), "; ")
-	return err
+	return nil
 }
 
 func checkDeletedTenants(ctx context.Context, c *extension.Context) (findings []api.Finding, _ error) {
 	listed, err := api.TenantList.Do(ctx, c.API, api.None{})
+	if err != nil {
+		return nil, err
+	}
 	for _, t := range listed.Tenants {
 		switch {
 		case t.WaitingFor != "":
@@ -268,5 +274,5 @@ func checkDeletedTenants(ctx context.Context, c *extension.Context) (findings []
 			})
 		}
 	}
-	return findings, err
+	return findings, nil
 }

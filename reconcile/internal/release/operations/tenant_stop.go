@@ -190,12 +190,15 @@ func (r tenantRunner) endReservations(ctx context.Context, share *removal.Share)
 		return removal.PendingError("stopping")
 	}
 	assignments, err := inventory.AssignmentsTo(ctx, r.Store, share.Module)
+	if err != nil {
+		return err
+	}
 	for _, a := range assignments {
 		if slices.Contains(share.Nodes, a.Node) { // by the tenant's pool, until that is archived
 			return removal.PendingError("waiting until it is unassigned from " + a.Node)
 		}
 	}
-	return err
+	return nil
 }
 
 func (r tenantRunner) undeploy(ctx context.Context, m *tenantModule, share *removal.Share) error {

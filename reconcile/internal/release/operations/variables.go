@@ -26,6 +26,9 @@ func (d *deploy) rebuildForVariables(ctx context.Context, q extension.Queryer, o
 		return err
 	}
 	changed, commit, err := builds.ChangedVariables(ctx, q, deployed)
+	if err != nil {
+		return err
+	}
 	if len(changed) > 0 {
 		d.Rebuilds = deployed
 		d.Commit = commit
@@ -33,7 +36,7 @@ func (d *deploy) rebuildForVariables(ctx context.Context, q extension.Queryer, o
 		op.Step = api.DeployBuild
 		op.note(rebuildNote, strings.Join(changed, ", "))
 	}
-	return err
+	return nil
 }
 
 // rebuildsAfterReview reports whether the deploy's change needs a build. That follows the review, because the next push could

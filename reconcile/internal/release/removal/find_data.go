@@ -51,6 +51,9 @@ func (p *Plan) addExtras(ctx context.Context, q extension.Queryer) error {
 		digests = append(digests, version.Manifest)
 	}
 	documents, err := inventory.Documents(ctx, q, digests)
+	if err != nil {
+		return err
+	}
 	p.Extras = map[string][]string{}
 	for _, document := range documents {
 		for _, required := range document.Requires {
@@ -58,7 +61,7 @@ func (p *Plan) addExtras(ctx context.Context, q extension.Queryer) error {
 			p.Extras[required.Name] = slices.Compact(slices.Sorted(slices.Values(names)))
 		}
 	}
-	return err
+	return nil
 }
 
 // addFiles adds the volumes and paths. It reads the deployed manifests too, because a node's report can lag behind them.
@@ -118,12 +121,15 @@ func (p *Plan) addDatabases(ctx context.Context, q extension.Queryer, mesh compo
 		p.add(Data{Kind: Database, Name: d.Name, Node: d.Node, Provider: d.Provider, Provision: d.Provision})
 	}
 	superseded, err := moduledata.Superseded(ctx, q)
+	if err != nil {
+		return err
+	}
 	for _, d := range superseded {
 		if provider, node, _ := strings.Cut(d.Provider, "@"); d.Module == p.Module {
 			p.add(Data{Kind: SupersededDatabase, Name: d.Name, Node: node, Provider: provider, Provision: d.Provision})
 		}
 	}
-	return err
+	return nil
 }
 
 // deployedDigests returns a module's manifest in the last declaration of each node that has it.

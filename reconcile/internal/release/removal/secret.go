@@ -57,10 +57,13 @@ func checkSecretRemovable(ctx context.Context, tx pgx.Tx, in api.SecretRemoveIn)
 		return err
 	}
 	deployed, err := inventory.Documents(ctx, tx, slices.Collect(maps.Values(digests)))
+	if err != nil {
+		return err
+	}
 	for _, document := range deployed {
 		if _, declared := document.OwnSecrets[in.Name]; declared {
 			return inUse
 		}
 	}
-	return err
+	return nil
 }

@@ -85,6 +85,9 @@ SELECT coalesce(jsonb_object_agg(name, body->'modules'), '{}') FROM mesh.nodes,
 		}
 	}
 	documents, err := inventory.Documents(ctx, q, slices.Collect(maps.Keys(digests)))
+	if err != nil {
+		return nil, err
+	}
 	deployed := map[string]map[string]schema.Manifest{}
 	for node, modules := range byNode {
 		for module, digest := range modules {
@@ -94,7 +97,7 @@ SELECT coalesce(jsonb_object_agg(name, body->'modules'), '{}') FROM mesh.nodes,
 			deployed[module][node] = documents[digest]
 		}
 	}
-	return deployed, err
+	return deployed, nil
 }
 
 // ManifestOn returns the version of a module that is deployed on a node, or else its newest build.
