@@ -30,7 +30,8 @@ var unavoidableNames = map[string]string{
 	"inputs of a released pure function, which another package fills in": `catalogue.ManifestFacts.Promoted reconcile/compose.Mesh.Protections`,
 	"they need the private state of a released client": `builder/clone.Clone.EntriesWithoutSubmodules
 		catalogue/source.Client.Descendants catalogue/source.Client.MergeInto
-		reconcile/host/engine.Container.Program reconcile/host/engine.Container.StopTimeout reconcile/host/engine.Engine.StopWithin`,
+		reconcile/host/engine.Container.Program reconcile/host/engine.Container.StopTimeout reconcile/host/engine.Engine.StopWithin
+		reconcile/host/join.Joined.CheckServerPorts`,
 	"the work queue owns the table, and is below the extensions and their ports": `reconcile/work.LastErrors`,
 	"package releases carries out the pushes of delivery, through its released types and on its tables": `
 		reconcile/delivery.Delivery.ReadSelected reconcile/delivery.Reviewed.Missed reconcile/delivery.Reviewed.ModulesHash
