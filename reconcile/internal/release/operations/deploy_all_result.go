@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/state"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -71,7 +71,7 @@ func (p *commitPush) compareWithNewer(ctx context.Context, r commitRun) error {
 		return nil
 	}
 	if r.Contents.MeshFile != nil { // other commands have released the newer commit, and may have left its mesh.json out
-		unapplied, err := state.Unapplied(ctx, r.Context, nil)
+		unapplied, err := ports.StateOf(r.Context).Unapplied(ctx, r.Context, nil)
 		if err != nil {
 			return err
 		}
@@ -170,13 +170,16 @@ func (p *commitPush) verifyPlaced(ctx context.Context, r commitRun, unassigned [
 		return nil
 	}
 	placements, err := r.Capacity.Placements(ctx, r.Store)
+	if err != nil {
+		return err
+	}
 	for _, placement := range placements {
 		isScheduled := placement.Wanted != nil && placement.Wanted.From.After(r.Clock.Now())
 		if slices.Contains(unassigned, placement.Module) && !isScheduled {
 			set(&p.Unserved, placement.Module, hold{Message: "no node fits its replicas", Remedy: "mesh place " + placement.Module + " --explain"})
 		}
 	}
-	return err
+	return nil
 }
 
 // report returns an error unless every changed module serves, or is held back on purpose.
