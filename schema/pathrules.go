@@ -5,6 +5,8 @@ import "encoding/json"
 const (
 	// CapabilityWrittenFiles is reported by a host that finds data outside mounts, and honours [LabelPaths].
 	CapabilityWrittenFiles = "written-files"
+	// CapabilitySharedPaths is reported by a host that honours [PathRules.Shared].
+	CapabilitySharedPaths = "shared-paths"
 	// LabelPaths is the label of a declared container or job that holds its [PathRules] as JSON.
 	LabelPaths = "mesh.paths"
 )
@@ -13,6 +15,8 @@ const (
 type PathRules struct {
 	Keep    []string `json:"keep,omitempty"`
 	Discard []string `json:"discard,omitempty"`
+	// Shared names the volumes of other containers' kept paths. This container gets them where they cover no data of its own.
+	Shared []string `json:"shared,omitempty"`
 	// Container is set for a job, which gets the kept paths of that container.
 	Container string `json:"container,omitempty"`
 }

@@ -18,7 +18,7 @@ type PathRulesIn struct {
 // PathRulesOut lists all rules of a module.
 type PathRulesOut struct {
 	Rules []PathRule `json:"rules"` // sorted by container and path
-	// Unshared lists the module's other containers with the same image, which do not get the kept files.
+	// Unshared lists the module's other containers with the same image, which cannot share one of the kept paths.
 	Unshared []string `json:"unshared,omitempty"`
 }
 

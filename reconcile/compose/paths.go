@@ -9,11 +9,12 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/data/workerpaths"
 	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// addPathRules labels a module's containers with their rules. A job gets the kept paths of the container with its image.
+// addPathRules labels a module's containers with their rules. A job or a worker gets the kept paths of the container with its image.
 func (c *composer) addPathRules(module string, resources []schema.Resource) *api.Blocked {
 	if len(c.input.Mesh.PathRules[module]) == 0 {
 		return nil
@@ -31,10 +32,13 @@ func (c *composer) addPathRules(module string, resources []schema.Resource) *api
 	for i, r := range resources {
 		rules, found := byContainer[r.ID]
 		owner := slices.IndexFunc(resources, func(other schema.Resource) bool { return other.Image == r.Image && len(byContainer[other.ID].Keep) > 0 })
+		if slices.Contains(c.node.Capabilities, schema.CapabilitySharedPaths) {
+			rules.Shared = workerpaths.Offered(r, resources, c.input.Mesh.PathRules[module])
+		}
 		switch {
 		case r.Type == schema.TypeJob && owner >= 0:
 			rules = schema.PathRules{Container: path.Base(resources[owner].ID), Discard: byContainer[resources[owner].ID].Discard}
-		case r.Type != schema.TypeContainer || !found:
+		case r.Type != schema.TypeContainer || (!found && len(rules.Shared) == 0):
 			continue
 		case len(rules.Keep) > 0 && !slices.Contains(c.node.Capabilities, schema.CapabilityWrittenFiles):
 			return &api.Blocked{

@@ -254,6 +254,8 @@ func stopFirstReason(r schema.Resource) string {
 		return "has a writable mount"
 	case len(schema.PathRulesOf(r.Labels).Keep) > 0:
 		return "keeps files in a volume"
+	case len(schema.PathRulesOf(r.Labels).Shared) > 0:
+		return "shares another container's kept files"
 	}
 	return ""
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/data/workerpaths"
 	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -67,21 +68,40 @@ func setPathRules(ctx context.Context, c *extension.MethodContext, in api.PathRu
 		}
 	}
 	out.Rules = paths.Rules
-	if keep {
-		out.Unshared = containersWithSameImage(containers, container)
+	if !keep {
+		return out, nil
 	}
+	hostsShare, err := hostsSharePaths(ctx, c.Tx, in.Module)
+	if err != nil {
+		return out, err
+	}
+	for _, r := range containers {
+		lacksPath := func(name string) bool { return !hostsShare || !getsKeptPath(r, container, path.Clean(name), paths) }
+		if workerpaths.HasImageOf(r, container) && slices.ContainsFunc(in.Paths, lacksPath) {
+			out.Unshared = append(out.Unshared, path.Base(r.ID))
+		}
+	}
+	out.Unshared = slices.Compact(slices.Sorted(slices.Values(out.Unshared)))
 	return out, nil
 }
 
-// containersWithSameImage returns the IDs of a container's sibling processes, such as its workers.
-func containersWithSameImage(containers []schema.Resource, own schema.Resource) []string {
-	var ids []string
-	for _, r := range containers {
-		if id := path.Base(r.ID); id != path.Base(own.ID) && r.Image == own.Image && r.Artifact == own.Artifact {
-			ids = append(ids, id)
-		}
+// getsKeptPath reports whether a worker can share a path, as far as the controller knows. A deploy warns of the other obstacles.
+func getsKeptPath(worker, owner schema.Resource, kept string, known inventory.Paths) bool {
+	hasOwnData := slices.ContainsFunc(known.Written, func(found api.WrittenPath) bool {
+		return path.Base(copies.Original(found.Resource)) == path.Base(worker.ID) && !found.Startup && subpath.Within(found.Path, kept)
+	})
+	return !hasOwnData && workerpaths.CanShare(worker, owner, kept, known.Rules)
+}
+
+// hostsSharePaths reports whether none of a module's hosts is too old to give workers a kept path.
+func hostsSharePaths(ctx context.Context, q extension.Queryer, module string) (share bool, _ error) {
+	err := q.QueryRow(ctx, `
+SELECT NOT EXISTS (SELECT FROM mesh.assignments JOIN mesh.reports USING (node) WHERE module = $1 AND NOT body->'capabilities' ? $2)`,
+		module, schema.CapabilitySharedPaths).Scan(&share)
+	if err != nil {
+		return false, fmt.Errorf("read the capabilities of the hosts of %s: %w", module, err)
 	}
-	return slices.Compact(slices.Sorted(slices.Values(ids)))
+	return share, nil
 }
 
 func checkPathRule(container schema.Resource, rule api.PathRule) error {

@@ -23,11 +23,15 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err := u.pullImageIfMissing(ctx, w); err != nil {
 		return "", err
 	}
-	handover, err := u.factory.startFileHandover(ctx, u.modulePlan, w, u.suspend)
+	handover, err := u.startHandover(ctx, w)
 	if err != nil {
 		return "", err
 	}
 	if err := handover.checkCopies(ctx); err != nil {
+		return "", err
+	}
+	sharing, err := u.shareKeptPaths(ctx, handover)
+	if err != nil {
 		return "", err
 	}
 	id, err := u.createWithFiles(ctx, handover, true)
@@ -39,6 +43,9 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 		id, err = u.createWithFiles(ctx, handover, false)
 	}
 	if err != nil {
+		return "", err
+	}
+	if err := sharing.addLinks(ctx, id); err != nil {
 		return "", err
 	}
 	if err := u.containerFiles.chownContainerFiles(ctx, w, id); err != nil {

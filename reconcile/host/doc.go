@@ -141,6 +141,7 @@
 //	monitor.go, repairs.go    following containers between updates, and reporting repairs
 //	definition.go             a container's env, files and volumes, for updates and jobs
 //	written_files.go          data outside mounts; see also kept_paths.go, undecided_*.go, written_points.go and package internal/layer
+//	shared_paths.go           giving workers the kept paths of other containers
 //	secrets.go, redact.go     unsealing and redacting secrets
 //	handover.go, upgrade.go   upgrading the host itself
 //	health.go, health_log.go  health checks, and their results

@@ -38,6 +38,18 @@ func (wf *writtenFiles) findApplication(ctx context.Context, module string, jobL
 	return engine.Container{}, nil
 }
 
+// prepareLikeApplication lets a job mount an empty directory that the image lacks, if its application does.
+func (wf *writtenFiles) prepareLikeApplication(ctx context.Context, job schema.Resource, v layer.Volume, image layer.Opener) (mountable bool, _ error) {
+	application, err := wf.findApplication(ctx, schema.ModuleOf(job.ID), job.Labels)
+	if err != nil {
+		return false, err
+	}
+	if !hasMount(application, v, v.Path) {
+		return false, nil
+	}
+	return v.PrepareDirectory(image)
+}
+
 // readApplicationCopies returns the files with which a job's application will overwrite a volume. It returns nil if the application
 // will not do that, or if the resource is no job.
 func (wf *writtenFiles) readApplicationCopies(ctx context.Context, job schema.Resource, v layer.Volume) (*engine.Layer, error) {

@@ -70,7 +70,7 @@ func (f *containerFactory) startFileHandover(ctx context.Context, p *modulePlan,
 	if err := t.recordNewVolumes(slices.Concat(t.declared, kept)); err != nil {
 		return nil, err
 	}
-	if err := f.written.storeCarriedFiles(ctx, p, t.old, stop); err != nil {
+	if err := f.written.storeCarriedFiles(ctx, p, p.withoutStoredVolumes(t.old), stop); err != nil {
 		return nil, err
 	}
 	if len(kept) == 0 {
@@ -183,6 +183,16 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 			return "", err
 		}
 	}
+	if !mountable && t.w.run == "" && t.plan.isShared(m.Volume) {
+		if mountable, err = t.prepareForWorkers(v, t.written.opener(ctx, probe)); err != nil {
+			return "", err
+		}
+	}
+	if !mountable && t.w.run != "" {
+		if mountable, err = t.written.prepareLikeApplication(ctx, t.w.Resource, v, t.written.opener(ctx, probe)); err != nil {
+			return "", err
+		}
+	}
 	if t.applicationCopies[v], err = t.written.readApplicationCopies(ctx, t.w.Resource, v); err != nil {
 		return "", err
 	}
@@ -193,6 +203,9 @@ func (t *fileHandover) prepareKeptVolume(ctx context.Context, m schema.Mount, pr
 	isImageVolume := slices.ContainsFunc(t.declared, func(other schema.Mount) bool { return other.Target == v.Path })
 	if (mountable && !hasFile && t.applicationCopies[v] == nil) || isImageVolume {
 		return v.Path, nil
+	}
+	if err := t.stopMountingWorkers(ctx, v); err != nil {
+		return "", err
 	}
 	if _, err := t.compareWithImage(v, t.written.opener(ctx, probe)); err != nil {
 		return "", err
@@ -249,6 +262,7 @@ func (wf *writtenFiles) mergeFiles(ctx context.Context, c engine.Container, v la
 func (t *fileHandover) fill(ctx context.Context, m schema.Mount, store storeFunc) error {
 	v := layer.Volume{Path: path.Clean(m.Target), Dir: t.dirs[m.Volume]}
 	isNew := t.written.newVolumes.all()[t.plan.module+"/"+m.Volume] != ""
+	isNew = isNew && len(t.plan.workersAt(v, v.Path))+len(t.plan.workersAt(v, v.WorkerTarget())) == 0 // an interrupted update has filled it
 	if t.old.ID == "" || v.Dir == "" || written.Covers(mountedPaths(t.old, t.written.mountedFiles(t.old)), v.Path) || (!isNew && !v.IsEmpty()) {
 		return nil
 	}

@@ -47,7 +47,7 @@ func (ir *inventoryReader) detectCapabilities(ctx context.Context) []string {
 		command.CapabilityLogArchive, command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
 		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, schema.CapabilityWrittenFiles, command.CapabilityTrials, command.CapabilityCopy,
 		command.CapabilityGuestAgent, command.CapabilityRetention, command.CapabilityPartialRestores, schema.CapabilityInternalNetworks,
-		command.CapabilityBackgroundBackups, newkeys.Capability, nodescan.Capability, schema.CapabilityRouteConditions,
+		command.CapabilityBackgroundBackups, newkeys.Capability, nodescan.Capability, schema.CapabilityRouteConditions, schema.CapabilitySharedPaths,
 	}
 	if ir.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, ir.waits.ProbeTimeout)

@@ -36,6 +36,7 @@ type moduleUpdate struct {
 	healthChecks  sync.WaitGroup
 	passed        passedWaits
 	suspended     sync.Map                 // has the IDs of the containers that the update has stopped
+	handovers     sync.Map                 // maps a resource id to its fileHandover
 	standby       sync.Map                 // maps a resource id to the new container that is to take over its routes
 	ready         map[string]*oneShotEvent // by resource id; fires when the resource is usable or has failed
 

@@ -82,6 +82,11 @@ func (vs *volumeStore) mountedVolumeName(engineName string, containers []engine.
 			if kept := written.VolumeName(copies.Original(c.Labels[engine.LabelID]), layer.PathOf(m)); vs.adopted.all()[c.Labels[engine.LabelModule]+"/"+kept] == engineName {
 				own = kept
 			}
+			for _, shared := range schema.PathRulesOf(c.Labels).Shared {
+				if vs.adopted.all()[c.Labels[engine.LabelModule]+"/"+shared] == engineName {
+					own = shared
+				}
+			}
 			for _, declared := range working.Resource.Mounts {
 				if strings.TrimSuffix(declared.Target, "/") == m.Target {
 					own = declared.Volume

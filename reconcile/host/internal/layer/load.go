@@ -81,6 +81,9 @@ func (o PackOptions) linksDatabase(target string) bool {
 
 // Pack writes the archive that carries the volume's files into a container.
 func (v Volume) Pack(w io.Writer, options PackOptions) error {
+	if v.awaitsDatabase() && options.linksDatabase(v.Path) && options.Mounted[v.Path] == "" {
+		return v.packLinks(w, []string{v.Path}, v.CarriedTarget())
+	}
 	root, err := os.OpenRoot(v.Dir)
 	if err != nil {
 		return err

@@ -37,14 +37,31 @@ func (v Volume) WithoutCollisions(l engine.Layer) (_ engine.Layer, complete bool
 // PrepareEmptyDirectory is like [Volume.PrepareMount] for a path that does not exist yet, but that several containers must share. It
 // takes a name without an extension for a directory. The application's user is unknown, so any may write there.
 func (v Volume) PrepareEmptyDirectory(image Opener) (bool, error) {
-	if !v.IsEmpty() || path.Ext(v.Path) != "" {
+	if path.Ext(v.Path) != "" {
 		return false, nil
 	}
-	err := image.forEachEntry(v.Path, func(string, *tar.Header, io.Reader) error { return fs.ErrExist })
-	if errors.Is(err, fs.ErrExist) {
+	return v.PrepareDirectory(image)
+}
+
+// PrepareDirectory is like [Volume.PrepareEmptyDirectory] for a path that is known to be a directory.
+func (v Volume) PrepareDirectory(image Opener) (bool, error) {
+	if !v.IsEmpty() {
 		return false, nil
-	} else if err != nil {
+	}
+	exists, err := image.has(v.Path)
+	if err != nil {
 		return false, err
 	}
+	if exists {
+		return false, nil
+	}
 	return true, os.Chmod(v.Dir, 0o777)
+}
+
+func (open Opener) has(name string) (bool, error) {
+	err := open.forEachEntry(name, func(string, *tar.Header, io.Reader) error { return fs.ErrExist })
+	if errors.Is(err, fs.ErrExist) {
+		return true, nil
+	}
+	return false, err
 }

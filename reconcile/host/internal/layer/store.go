@@ -158,11 +158,18 @@ func (s *storer) storeMountedFile(c engine.Change) error {
 	})
 }
 
+// makeFileDirectory lets SQLite create its journals as whichever user the application has.
+func makeFileDirectory(root *os.Root) error {
+	return errors.Join(root.MkdirAll(fileDirectory, 0o777), root.Chmod(fileDirectory, 0o777), root.Chmod(".", 0o755))
+}
+
 func (s *storer) storeEntry(source, name string, h *tar.Header, content io.Reader) error {
+	if isWorkerLink(h) {
+		return nil
+	}
 	if name == "." && h.Typeflag != tar.TypeDir {
 		name, s.isFile, s.present[fileDirectory] = path.Join(fileDirectory, path.Base(source)), true, true
-		// SQLite creates its journals here, as whichever user the application has.
-		if err := errors.Join(s.root.MkdirAll(fileDirectory, 0o777), s.root.Chmod(fileDirectory, 0o777), s.root.Chmod(".", 0o755)); err != nil {
+		if err := makeFileDirectory(s.root); err != nil {
 			return err
 		}
 	}
