@@ -13,13 +13,16 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// AddressMove is a provider whose desired version has another port or host than the version that runs.
+// AddressMove is a provider whose desired version has another port or host than the version that runs. It also describes a
+// host name that passes from one module, as the provider, to another, as its consumer.
 type AddressMove struct {
 	Provider string
 	// Nodes lists the nodes on which it still runs with the old address.
 	Nodes []string
 	// Consumers holds the nodes of each module that uses such a replica.
 	Consumers map[string][]string
+
+	route compose.RouteClaim // the provider's, if a host name passes
 }
 
 // movedReplica is a replica of an [AddressMove].
@@ -74,8 +77,17 @@ ORDER BY 1, 2`, providers)
 	}), nil
 }
 
-// ReadAddressMoves returns the pending changes of providers' addresses, sorted by provider.
-func ReadAddressMoves(ctx context.Context, q inventory.Queryer) (moves []AddressMove, _ error) {
+// ReadAddressMoves returns the pending changes of providers' addresses, and then those of host names. Each are sorted by provider.
+func ReadAddressMoves(ctx context.Context, q inventory.Queryer) ([]AddressMove, error) {
+	moves, err := readProviderMoves(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	routes, err := readRouteMoves(ctx, q)
+	return append(moves, routes...), err
+}
+
+func readProviderMoves(ctx context.Context, q inventory.Queryer) (moves []AddressMove, _ error) {
 	manifests, err := inventory.Manifests(ctx, q)
 	if err != nil {
 		return nil, err

@@ -84,14 +84,20 @@ func composeFromInputs(
 			return nil, err
 		}
 	}
-	out, outdated, err := composeDeclaration(ctx, tx, secretStore, devices, sections, mesh, inputs.foundations[node], node)
+	out, outdated, err := composeWithHandovers(ctx, tx, mesh, node, func(mesh compose.Mesh) (compose.Output, []string, error) {
+		return composeDeclaration(ctx, tx, secretStore, devices, sections, mesh, inputs.foundations[node], node)
+	})
 	if err == nil {
 		err = declareGenerations(ctx, tx, &out, mesh, inputs.generations)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return append(stale, outdated...), storeComposedDeclaration(ctx, tx, out.Declaration, out.Blocked, withConfigRevisions(mesh, assignments))
+	takers, err := inputs.contest.record(ctx, tx, mesh, out.Declaration)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(stale, outdated, takers), storeComposedDeclaration(ctx, tx, out.Declaration, out.Blocked, withConfigRevisions(mesh, assignments))
 }
 
 // withConfigRevisions returns the assignments with the current revisions of their modules' configs.

@@ -18,6 +18,7 @@ type composeInputs struct {
 	labels      map[string]map[string]string // has an entry for each of the nodes that exists
 	foundations map[string][]schema.Resource
 	generations map[string]datageneration.Record
+	contest     routeContest
 }
 
 func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string) (in composeInputs, err error) {
@@ -28,6 +29,9 @@ func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string)
 		return in, err
 	}
 	if in.generations, err = moduledata.Records(ctx, q); err != nil {
+		return in, err
+	}
+	if in.contest, err = readRouteContest(ctx, q); err != nil {
 		return in, err
 	}
 	in.labels, err = readLabels(ctx, q, nodes)

@@ -68,6 +68,9 @@ func (m AddressMove) InvolvedNodes() []string {
 
 // holdTogether holds back the provider and the consumers of a move, unless all can be released.
 func (s pushScope) holdTogether(in pushInputs, move AddressMove, pushed []string, retry bool) error {
+	if move.route.Host != "" {
+		return s.holdHandover(in, move, pushed, retry)
+	}
 	stays, err := in.holdsBack(move.Provider, move.Nodes, retry)
 	if err != nil {
 		return err

@@ -138,7 +138,7 @@ func assignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.A
 		}
 	}
 	if built && origin != OriginPlacer { // the scheduler would mistake the error for a problem with this node
-		if err := checkAssignedRoutes(mesh, manifest, assignment); err != nil {
+		if err := checkAssignedRoutes(ctx, tx, mesh, manifest, assignment); err != nil {
 			return out, err
 		}
 	}

@@ -118,7 +118,11 @@ WHERE (module, host, path) NOT IN (SELECT module, host, path FROM mesh.routes) O
 		return err
 	}
 	for _, route := range routes {
-		if taken := mesh.CheckRouteClaim(route.RouteClaim, nil); taken != nil {
+		taken, err := checkPushedClaim(ctx, tx, mesh, route.RouteClaim)
+		if err != nil {
+			return err
+		}
+		if taken != nil {
 			return routeError(*taken)
 		}
 	}
@@ -126,8 +130,11 @@ WHERE (module, host, path) NOT IN (SELECT module, host, path FROM mesh.routes) O
 }
 
 // checkAssignedRoutes refuses an assignment with an invalid route or another module's host name.
-func checkAssignedRoutes(mesh compose.Mesh, manifest compose.Manifest, a api.Assignment) error {
-	blocked := compose.CheckRoutes(mesh, compose.Assignment{Module: a.Module, Node: a.Node, Settings: a.Settings, Pinned: &manifest})
+func checkAssignedRoutes(ctx context.Context, q Queryer, mesh compose.Mesh, manifest compose.Manifest, a api.Assignment) error {
+	blocked, err := checkRoutesWithHandovers(ctx, q, mesh, compose.Assignment{Module: a.Module, Node: a.Node, Settings: a.Settings, Pinned: &manifest})
+	if err != nil {
+		return err
+	}
 	if len(blocked) > 0 {
 		return routeError(blocked[0])
 	}
@@ -145,7 +152,7 @@ func CheckRoutes(ctx context.Context, q Queryer, modules ...string) error {
 	if err != nil {
 		return err
 	}
-	if blocked := compose.CheckRoutesTogether(mesh, modules); len(blocked) > 0 {
+	if blocked := checkTogetherWithHandovers(mesh, modules); len(blocked) > 0 {
 		return routeError(blocked[0])
 	}
 	return nil

@@ -75,7 +75,7 @@ func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]chan
 		for i, changes := range declarations {
 			updates[i] = o.update(ctx, tx, changes)
 		}
-		sent, err = r.delivery.SendAll(ctx, r.ext, tx, updates, known)
+		sent, err = r.delivery.SendAll(withRoutePartners(ctx, declarations), r.ext, tx, updates, known)
 		return err
 	})
 	if err != nil {
