@@ -163,7 +163,7 @@ var HeldBack = Group{
 		{"CountRefused", "the requested number of copies or replicas cannot run, for example because of a host port", "mesh scale MODULE CONTAINER=1"},
 		{"CapabilityMissing", "the node does not report a required capability", "mesh node show NODE"},
 		{"HostNameTaken", "another module has the host name of a route",
-			"use another host name, free it with mesh stop OWNER && mesh domain rm OWNER HOST, or mesh route share HOST MODULE MODULE"},
+			"use another host name, push all nodes of an owner that drops it, free it with mesh stop OWNER && mesh domain rm OWNER HOST, or mesh route share HOST MODULE MODULE"},
 		{"RouteInvalid", "a route is invalid once its settings are expanded", "correct the route in module.json, or the setting that it uses"},
 		{"ClaimHeld", "another module on the node holds the same claim or published port", "mesh unassign the other module, or publish another port"},
 		{
@@ -174,7 +174,7 @@ var HeldBack = Group{
 		{"RolledBack", "this version failed before, and is not tried again unasked", "change its source or settings, or mesh deploy MODULE --retry"},
 		{"AwaitsProvider", "it would get a provider's new address, and the push does not release that provider", "push both, or mesh deploy MODULE"},
 		{"AwaitsConsumer", "its address changes, and a module that uses it is held back", "fix that module, and push again"},
-		{"AwaitsSuccessor", "it is not removed, because the module that replaces it is held back", "mesh why MODULE, for the new module"},
+		{"AwaitsSuccessor", "the module that replaces it, or takes over its host name, is held back", "mesh why MODULE, for the new module"},
 		{"BeingScaled", "the numbers of the module's copies are changing", "mesh status"},
 		{"DataBusy", "a restore, move or removal of the module is in progress, or its data is incomplete", "mesh backup status"},
 		{"DataDeleted", "a removal did not finish, and may have deleted part of the module's data", "mesh rm MODULE --delete-data"},

@@ -5,7 +5,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -103,6 +107,20 @@ func TestRenamedModuleTakesItsHostNameAlong(t *testing.T) {
 	}
 	l.unassign("old", "n2")
 	l.assign("renamed", "n1", "n2")
+	l.check(inventory.CheckRoutes(t.Context(), l.Pool, "renamed")) // as mesh apply does
 	l.pushAll("old succeeded, renamed succeeded")
 	l.wantRoutes("renamed@n1 renamed@n2")
+}
+
+func TestPartnerCannotTakeAHostNameThatStaysOnAnotherNode(t *testing.T) {
+	l := newRoutedLab(t, "n3")
+	send := func(holderNodes ...string) error {
+		ctx := hostnames.WithPartners(t.Context(), hostnames.Partners{"new": {"old": holderNodes}})
+		d := schema.Declaration{Node: "n3", Resources: []schema.Resource{{ID: "new/run", Routes: []schema.Route{{Host: movingHost}}}}}
+		return l.Pool.Tx(ctx, func(tx pgx.Tx) error { return inventory.RecordRoutes(ctx, tx, d) })
+	}
+	if err := send("n1"); err == nil || !strings.Contains(err.Error(), "belongs to old") {
+		t.Errorf("error without n2 = %v, want the name to belong to old", err)
+	}
+	l.check(send("n1", "n2"))
 }
