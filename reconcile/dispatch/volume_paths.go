@@ -95,9 +95,16 @@ func getsKeptPath(worker, owner schema.Resource, kept string, known inventory.Pa
 
 // hostsSharePaths reports whether none of a module's hosts is too old to give workers a kept path.
 func hostsSharePaths(ctx context.Context, q extension.Queryer, module string) (share bool, _ error) {
-	err := q.QueryRow(ctx, `
-SELECT NOT EXISTS (SELECT FROM mesh.assignments JOIN mesh.reports USING (node) WHERE module = $1 AND NOT body->'capabilities' ? $2)`,
-		module, schema.CapabilitySharedPaths).Scan(&share)
+	assignments, err := inventory.AssignmentsTo(ctx, q, module)
+	if err != nil {
+		return false, err
+	}
+	var nodes []string
+	for _, a := range assignments {
+		nodes = append(nodes, a.Node)
+	}
+	err = q.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM mesh.reports WHERE node = ANY($1) AND NOT body->'capabilities' ? $2)`,
+		nodes, schema.CapabilitySharedPaths).Scan(&share)
 	if err != nil {
 		return false, fmt.Errorf("read the capabilities of the hosts of %s: %w", module, err)
 	}

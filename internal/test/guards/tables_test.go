@@ -36,7 +36,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/builds", `assignments manifests nodes refused_messages catalogue.commits catalogue.generated_files catalogue.hooks catalogue.instances catalogue.mesh_files
 		catalogue.git_servers catalogue.recipients catalogue.repositories catalogue.sealed catalogue.secrets catalogue.snapshots
 		catalogue.snapshot_versions catalogue.sources`},
-	{"reconcile/delivery", "assignments cordoned_nodes manifest_documents manifests nodes placed_manifests reports restores"},
+	{"reconcile/delivery", "assignments cordoned_nodes manifest_documents manifests nodes placed_manifests reports restores routes"},
 	{"reconcile/dispatch", "declarations nodes reports"},
 	{"reconcile/internal/machines/sandboxes", "allocations assignments commands cordoned_nodes declarations manifests nodes reports reservations stopped_modules"},
 	{"reconcile/internal/network/streams", "declarations nodes"},

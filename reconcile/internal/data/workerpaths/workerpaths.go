@@ -9,9 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/protocol/vm"
-	"github.com/mesh-control/mesh/internal/protocol/written"
-	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
 	"github.com/mesh-control/mesh/schema"
@@ -25,16 +22,15 @@ func HasImageOf(r, owner schema.Resource) bool {
 
 // CanShare reports whether the declarations and the module's rules let a worker see a kept path.
 func CanShare(worker, owner schema.Resource, kept string, rules []api.PathRule) bool {
-	_, isVM := vm.ConfigOf(worker)
 	isReplica := path.Base(copies.First(worker)) == path.Base(copies.First(owner)) // as in Compose, each has its own files
-	if !HasImageOf(worker, owner) || isVM || isReplica {
+	if !HasImageOf(worker, owner) || isReplica {
 		return false
 	}
 	isOwnRule := func(r api.PathRule) bool { // a kept path overrides the discarding of its parent, as in the owner
-		return r.Container == path.Base(worker.ID) && (subpath.Within(r.Path, kept) || (r.Keep && subpath.Within(kept, r.Path)))
+		return r.Container == path.Base(worker.ID) && (within(r.Path, kept) || (r.Keep && within(kept, r.Path)))
 	}
-	hasFile := slices.ContainsFunc(slices.Concat(worker.Files, owner.Files), func(f schema.ContainerFile) bool { return subpath.Within(f.Target, kept) })
-	isMounted := written.Covers(slices.Concat(MountTargets(worker), MountTargets(owner)), kept)
+	hasFile := slices.ContainsFunc(slices.Concat(worker.Files, owner.Files), func(f schema.ContainerFile) bool { return within(f.Target, kept) })
+	isMounted := slices.ContainsFunc(slices.Concat(MountTargets(worker), MountTargets(owner)), func(target string) bool { return within(kept, target) })
 	return !hasFile && !isMounted && !slices.ContainsFunc(rules, isOwnRule)
 }
 
@@ -47,7 +43,7 @@ func Offered(worker schema.Resource, module []schema.Resource, rules []api.PathR
 				continue
 			}
 			owners[rule.Path] = rule.Container
-			volumes = append(volumes, written.VolumeName(rule.Container, rule.Path))
+			volumes = append(volumes, volumeName(rule.Container, rule.Path))
 		}
 	}
 	return volumes
@@ -63,4 +59,11 @@ func MountTargets(r schema.Resource) (targets []string) {
 		targets = append(targets, path.Clean(target))
 	}
 	return targets
+}
+
+// volumeName and within repeat written.VolumeName and subpath.Within, which package compose must not link.
+func volumeName(container, kept string) string { return container + ":kept:" + kept }
+
+func within(name, dir string) bool {
+	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
 }
