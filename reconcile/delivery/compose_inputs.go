@@ -19,6 +19,7 @@ type composeInputs struct {
 	foundations     map[string][]schema.Resource
 	generations     map[string]datageneration.Record
 	keepsProtection bool // routes keep their deployed passwords and conditions
+	contest         routeContest
 }
 
 func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string) (in composeInputs, err error) {
@@ -29,6 +30,9 @@ func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string)
 		return in, err
 	}
 	if in.generations, err = moduledata.Records(ctx, q); err != nil {
+		return in, err
+	}
+	if in.contest, err = readRouteContest(ctx, q); err != nil {
 		return in, err
 	}
 	in.labels, err = readLabels(ctx, q, nodes)

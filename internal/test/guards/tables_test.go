@@ -42,7 +42,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/capacity", "cordoned_nodes mesh_tenant_states node_health"},
 	{"reconcile/builds", `refused_messages catalogue.commits catalogue.generated_files catalogue.hooks catalogue.instances catalogue.mesh_files
 		catalogue.git_servers catalogue.recipients catalogue.sealed catalogue.secrets catalogue.snapshots catalogue.snapshot_versions`},
-	{"reconcile/delivery", "cordoned_nodes placed_manifests restores"},
+	{"reconcile/delivery", "cordoned_nodes placed_manifests restores routes"},
 	{"reconcile/dispatch", ""},
 	{"reconcile/internal/machines/sandboxes", "allocations commands cordoned_nodes reservations stopped_modules"},
 	{"reconcile/internal/network/routing", "default_domain exposed_services operator_passwords route_passwords routes vacated_nodes"},
