@@ -132,7 +132,7 @@ func requireAtMost(b *testing.B, name string, value, target float64) {
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(value, name)
 	if value > target {
-		b.Errorf("%s = %.2f, want at most %g", name, value, target)
+		b.Errorf("%s = %.3g, want at most %g", name, value, target)
 	}
 }
 
