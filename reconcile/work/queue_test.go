@@ -443,7 +443,7 @@ func TestEmptyPollScansTableOnce(t *testing.T) {
 		if err := tx.QueryRow(t.Context(), scanCountSQL).Scan(&before); err != nil {
 			return err
 		}
-		rows, err := tx.Query(t.Context(), dueSQL, "widgets", shards, limits, pollBatch)
+		rows, err := tx.Query(t.Context(), dueSQL, "widgets", shards, limits, pollBatch, nil)
 		if err != nil {
 			return err
 		}

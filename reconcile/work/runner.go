@@ -17,12 +17,8 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 )
 
-var (
-	//go:embed sql/due.sql
-	dueSQL string
-	//go:embed sql/timed.sql
-	timedSQL string
-)
+//go:embed sql/due.sql
+var dueSQL string
 
 // Config configures a [Runner]. Zero durations and counts select the defaults.
 type Config struct {
@@ -291,7 +287,7 @@ func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState, only []in
 	var items []queueItem
 	read := func(found pgx.Rows) error {
 		var c queueItem
-		_, err := pgx.ForEachRow(found, []any{&c.key, &c.shard, &c.generation, &c.due, &c.attempts}, func() error {
+		_, err := pgx.ForEachRow(found, []any{&c.key, &c.shard, &c.generation, &c.due, &c.attempts, &c.byTimer}, func() error {
 			c.lease = l.leaseName(r.config.Role, c.shard)
 			c.held = held[c.shard]
 			items = append(items, c)
@@ -300,20 +296,9 @@ func (r *Runner) takeDueItems(ctx context.Context, l *reconcilerState, only []in
 		return err
 	}
 	limit := r.pollBatchSize() + len(busy)
-	if err := queryIndexed(ctx, r.config.Store, read, dueSQL, l.Name, arrayLiteral(shards), arrayLiteral(rows), limit); err != nil {
+	timed := slices.DeleteFunc(l.timers.expiredKeys(), func(key string) bool { return busy[key] != nil })
+	if err := queryIndexed(ctx, r.config.Store, read, dueSQL, l.Name, arrayLiteral(shards), arrayLiteral(rows), limit, timed); err != nil {
 		return nil, err
-	}
-	timed := slices.DeleteFunc(l.timers.expiredKeys(), func(key string) bool {
-		return busy[key] != nil || slices.ContainsFunc(items, func(c queueItem) bool { return c.key == key })
-	})
-	if len(timed) > 0 {
-		first := len(items)
-		if err := queryIndexed(ctx, r.config.Store, read, timedSQL, l.Name, shards, timed); err != nil {
-			return nil, err
-		}
-		for i := first; i < len(items); i++ {
-			items[i].byTimer = true
-		}
 	}
 	items = l.markRunning(items, busy)
 	groupIntoBatch(r.config.Store, l.Name, items)
