@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/mesh-control/mesh/internal/project/sopsfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -23,10 +23,11 @@ var migrations embed.FS
 func Extension() extension.Extension {
 	return extension.Extension{
 		Name:       "state",
-		Requires:   []string{"inventory", "builds", "capacity"},
+		Requires:   []string{"inventory", "builds", "capacity", "secrets", "iam", "events", "data-backups"},
 		Migrations: extension.Migrations(migrations, "state"),
 		Catalog:    extension.Catalog{Actions: []string{api.StateExport.Action, api.StateApply.Action}},
 		SelfCheck:  checkWatchedMeshJSON,
+		Parts:      []extension.Part{port{}.part()},
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
 				extension.Handle(api.StateExport, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.StateExportOut, error) {
@@ -58,7 +59,7 @@ func Extension() extension.Extension {
 // planMeshDocument previews the changes that a mesh.json would make, by applying it in a savepoint and
 // rolling back.
 func planMeshDocument(ctx context.Context, c *extension.MethodContext, in api.StateIn) (api.StateOut, error) {
-	desired, err := loadRequestedMeshJSON(ctx, c.Tx, in)
+	desired, err := loadRequestedMeshJSON(ctx, c, in)
 	if err != nil {
 		return api.StateOut{}, err
 	}
@@ -81,7 +82,7 @@ func Rehearse(ctx context.Context, c *extension.MethodContext, file *builds.Mesh
 }
 
 func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in api.StateApplyIn) (api.StateOut, error) {
-	desired, err := loadRequestedMeshJSON(ctx, c.Tx, in.StateIn)
+	desired, err := loadRequestedMeshJSON(ctx, c, in.StateIn)
 	if err != nil {
 		return api.StateOut{}, err
 	}
@@ -90,7 +91,7 @@ func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in
 		if out, err = applyMeshJSON(ctx, c, desired, in, false); err != nil {
 			return err
 		}
-		return MissingError(out)
+		return ports.MissingError(out)
 	}
 	if around := desired.part.AroundApply; around != nil {
 		err = around(c.Tx, apply)
@@ -98,18 +99,6 @@ func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in
 		err = apply()
 	}
 	return out, err
-}
-
-// MissingError returns the refusal for a plan that has [api.StateOut.Missing] references, or nil.
-func MissingError(plan api.StateOut) error {
-	if len(plan.Missing) == 0 {
-		return nil
-	}
-	names := make([]string, len(plan.Missing))
-	for i, missing := range plan.Missing {
-		names[i] = missing.Message
-	}
-	return &api.Error{Code: api.CodeBlocked, Message: strings.Join(names, "; "), Remedy: plan.Missing[0].Remedy}
 }
 
 var errPlanChanged = &api.Error{
@@ -151,11 +140,14 @@ func applyMeshJSON(ctx context.Context, c *extension.MethodContext, desired *doc
 	}
 	out.Notes = append(out.Notes, w.notes...)
 	recorded, err := v.applied.store(ctx, c.Tx, desired.Mesh)
+	if err != nil {
+		return api.StateOut{}, err
+	}
 	out.Unrecorded = dryRun && recorded && v.mayApply
 	if !dryRun {
 		out.Encrypted = nil
 	}
-	return out, err
+	return out, nil
 }
 
 func describePlan(ctx context.Context, v *view, desired *document, changes changeSet, prune bool) (api.StateOut, error) {

@@ -11,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -36,13 +35,16 @@ func Watched(ctx context.Context, c *extension.Context) (*api.StateWatched, erro
 	}
 	return out, c.Transact(ctx, func(tx pgx.Tx) error {
 		changes, err := compareWith(ctx, &extension.MethodContext{Context: c, Tx: tx, Caller: unrestricted("")}, desired)
+		if err != nil {
+			return err
+		}
 		out.Differences = len(changes.summary) + len(changes.managed.waiting)
 		for _, change := range changes.summary {
 			if change.Action == api.StateRemove {
 				out.Removals++
 			}
 		}
-		return err
+		return nil
 	})
 }
 
@@ -55,7 +57,7 @@ func compareWith(ctx context.Context, c *extension.MethodContext, desired *docum
 }
 
 func listDifferences(ctx context.Context, c *extension.MethodContext, _ api.None) (out api.StateOut, _ error) {
-	desired, err := loadRequestedMeshJSON(ctx, c.Tx, api.StateIn{Behind: true})
+	desired, err := loadRequestedMeshJSON(ctx, c, api.StateIn{Behind: true})
 	if _, refused := errors.AsType[*api.Error](err); refused { // the message can quote the entries of other modules
 		return out, &api.Error{Code: api.CodeNotFound, Message: "no valid mesh.json is watched", Remedy: "mesh behind"}
 	}
@@ -63,9 +65,12 @@ func listDifferences(ctx context.Context, c *extension.MethodContext, _ api.None
 		return out, err
 	}
 	changes, err := compareWith(ctx, c, desired)
+	if err != nil {
+		return api.StateOut{}, err
+	}
 	out.Commit = desired.commit
 	out.Changes = extension.KeepModules(c.Scope, changes.summary, func(change api.StateChange) string { return change.Module })
-	return out, err
+	return out, nil
 }
 
 // checkWatchedMeshJSON warns if the mesh.json in the repository selected by `mesh repo state` is unusable.
@@ -96,9 +101,9 @@ func decodeMeshFile(file *builds.MeshFile) (*document, error) {
 
 // loadRequestedMeshJSON returns the mesh.json included in the request. If in.Behind is set, it instead loads
 // mesh.json from the repository that the operator selected with `mesh repo state`.
-func loadRequestedMeshJSON(ctx context.Context, q inventory.Queryer, in api.StateIn) (*document, error) {
-	if part := partOf(ctx); part != nil {
-		return part.load()
+func loadRequestedMeshJSON(ctx context.Context, c *extension.MethodContext, in api.StateIn) (*document, error) {
+	if part := c.Parent.Part; part != nil {
+		return filePart(*part).load()
 	}
 	if !in.Behind {
 		desired, err := schema.ParseMesh(in.File, in.Document)
@@ -107,7 +112,7 @@ func loadRequestedMeshJSON(ctx context.Context, q inventory.Queryer, in api.Stat
 		}
 		return newDocument(desired, in.Encrypted)
 	}
-	file, err := builds.ReadMeshFile(ctx, q)
+	file, err := builds.ReadMeshFile(ctx, c.Tx)
 	switch {
 	case err != nil:
 		return nil, err

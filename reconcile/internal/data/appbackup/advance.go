@@ -28,8 +28,11 @@ type runner struct {
 // advance takes a module's run as far as it can go. A finished command wakes it; everything else is polled.
 func (s *service) advance(ctx context.Context, work *extension.Run, module string) (string, error) {
 	seen, err := activeRun(ctx, work.Store, module, "")
+	if err != nil {
+		return "", err
+	}
 	if seen == nil {
-		return extension.Done, err
+		return extension.Done, nil
 	}
 	secret := currentTarget
 	if seen.Kind == api.RunTarget {
@@ -45,7 +48,8 @@ func (s *service) advance(ctx context.Context, work *extension.Run, module strin
 		if r.run, err = activeRun(ctx, tx, module, "FOR UPDATE"); r.run == nil {
 			return err
 		}
-		if err := r.advanceSteps(moduledata.AsHolder(ctx, r.ID), tx); err != nil {
+		r.c = moduledata.AsHolder(work.Context, r.ID)
+		if err := r.advanceSteps(ctx, tx); err != nil {
 			return fmt.Errorf("advance the %s of %s: %w", r.Kind, module, err)
 		}
 		if i := r.currentStep(); i >= 0 && r.Plan[i].Command == "" {

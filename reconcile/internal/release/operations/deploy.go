@@ -13,9 +13,8 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/state"
 )
 
 // reviewTimeout ends a deploy whose client was lost before it confirmed the plan.
@@ -102,7 +101,6 @@ func (d *deploy) advance(ctx context.Context, r *runner) error {
 	first := stage{api.DeployPoll, d.pollSource}
 	if d.Request.From != "" {
 		first = stage{api.DeployPromote, d.preparePromotion}
-		ctx = protection.KeepDeployed(ctx) // its question comes before the plan, which would warn
 	}
 	err := d.runStages(ctx, r, []stage{first, {api.DeployBuild, d.build}, {api.DeployPlan, d.plan}, {api.DeployRelease, d.release}})
 	if failure, failed := errors.AsType[*api.Error](err); failed && d.Change != nil {
@@ -183,12 +181,12 @@ func checkEntriesApplied(ctx context.Context, r *runner) error {
 	if r.requester.Caller.Extension == "" || len(r.Builds) == 0 {
 		return nil
 	}
-	unapplied, err := state.Unapplied(ctx, r.Context, nil)
+	unapplied, err := ports.StateOf(r.Context).Unapplied(ctx, r.Context, nil)
 	if err != nil {
 		return err
 	}
 	if unapplied[r.Module] {
-		return state.ErrUnapplied
+		return ports.ErrUnapplied
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package operations
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path"
@@ -17,7 +16,9 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/refread"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
-	"github.com/mesh-control/mesh/reconcile/state"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
+	"github.com/mesh-control/mesh/reconcile/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/internal/release/refplan"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -56,7 +57,7 @@ func (c *commitReader) read(ctx context.Context, r commitRun) error {
 		return err
 	}
 	if found {
-		return c.fingerprint()
+		return c.fingerprint(ports.StateOf(r.Context))
 	}
 	if err := c.poll(ctx, r); err != nil {
 		return err
@@ -65,7 +66,7 @@ func (c *commitReader) read(ctx context.Context, r commitRun) error {
 		return err
 	}
 	if found {
-		return c.fingerprint()
+		return c.fingerprint(ports.StateOf(r.Context))
 	}
 	return c.requestEarlier(ctx, r)
 }
@@ -73,7 +74,7 @@ func (c *commitReader) read(ctx context.Context, r commitRun) error {
 // readHead reports whether the commit is the one that the catalogue has recorded.
 func (c *commitReader) readHead(ctx context.Context, r commitRun) (bool, error) {
 	in := r.Request
-	sources, isHead, err := builds.HeadSources(ctx, r.Store, in.Repository, in.Commit)
+	sources, isHead, err := ports.BuildsOf(r.Context).HeadSources(ctx, r.Store, in.Repository, in.Commit)
 	if err != nil {
 		return false, err
 	}
@@ -159,20 +160,16 @@ func oldCatalogueError(r commitRun) error {
 }
 
 func (c *commitReader) awaitEarlier(ctx context.Context, r commitRun) error {
-	body, err := readResult(ctx, r.Store, c.ReadID)
+	result, err := refplan.ReadResult(ctx, r.Store, c.ReadID)
 	if err != nil {
 		return err
 	}
-	if body == nil && r.Clock.Now().Sub(c.Requested) > firstReadTimeout {
+	if result == nil && r.Clock.Now().Sub(c.Requested) > firstReadTimeout {
 		return unreadError(r, "the catalogue has not answered", "mesh doctor")
 	}
-	if body == nil {
+	if result == nil {
 		wakeWhenRead(ctx, r.runner, c.ReadID)
 		return r.wait("waiting for the catalogue to read the commit")
-	}
-	var result refread.Result
-	if err := json.Unmarshal(body, &result); err != nil {
-		return fmt.Errorf("decode the catalogue's result for commit %s: %w", r.Request.Commit, err)
 	}
 	switch {
 	case result.Error != "":
@@ -185,10 +182,10 @@ func (c *commitReader) awaitEarlier(ctx context.Context, r commitRun) error {
 			Message: "commit " + api.Short(r.Request.Commit) + " is not in the recent history of the watched ref; nothing was deployed",
 		}
 	}
-	if err := c.takeEarlier(ctx, r, result); err != nil {
+	if err := c.takeEarlier(ctx, r, *result); err != nil {
 		return err
 	}
-	return c.fingerprint()
+	return c.fingerprint(ports.StateOf(r.Context))
 }
 
 func (c *commitReader) takeEarlier(ctx context.Context, r commitRun, result refread.Result) error {
@@ -218,11 +215,11 @@ func (c *commitReader) takeEarlier(ctx context.Context, r commitRun, result refr
 	return nil
 }
 
-func (c *commitReader) fingerprint() error {
+func (c *commitReader) fingerprint(state ports.State) error {
 	texts := map[string]string{}
 	if c.MeshFile != nil {
 		var err error
-		if texts, err = readEntries(c.MeshFile); err != nil {
+		if texts, err = readEntries(state, c.MeshFile); err != nil {
 			return err
 		}
 	}
@@ -236,10 +233,10 @@ func (c *commitReader) fingerprint() error {
 	return nil
 }
 
-func readEntries(file *builds.MeshFile) (map[string]string, error) {
+func readEntries(state ports.State, file *builds.MeshFile) (map[string]string, error) {
 	problem := file.Error
 	if problem == "" {
-		texts, err := state.EntriesByModule(file)
+		texts, err := state.EntriesByModule((*parent.MeshFile)(file))
 		refusal, refused := errors.AsType[*api.Error](err)
 		if !refused {
 			return texts, err
