@@ -58,7 +58,7 @@ type Mesh struct {
 // configuration first.
 func New(t testing.TB, options ...func(*reconcile.Config)) *Mesh {
 	t.Helper()
-	broker := testenv.CleanBroker(t)
+	broker := testenv.ControllerBroker(t)
 	m := &Mesh{T: t, Broker: broker, Config: reconcile.Config{
 		Mesh: "lab", Version: "test", Database: databases.Database(t), DeclarationKey: Key(t),
 		Broker:      bus.Config{URL: broker.URL, Fingerprints: []string{broker.Fingerprint}, Name: "controller"},

@@ -3,6 +3,9 @@ package testenv
 import (
 	"flag"
 	"fmt"
+	"os"
+	"regexp"
+	"testing"
 )
 
 // Names decide which tests are long. These patterns have the syntax of go test -run and -skip.
@@ -47,4 +50,16 @@ func leaveOutLongTests() {
 		pattern += "|" + skip
 	}
 	_ = flag.Set("test.skip", pattern) // it accepts any string
+}
+
+// asInstalledVariable makes every test run as [runsAsInstalled] describes, if it is not empty.
+const asInstalledVariable = "MESH_TEST_AS_INSTALLED"
+
+var longTests = regexp.MustCompile(LongTests)
+
+// runsAsInstalled reports whether a test's controller must use its servers as an installed one does: RabbitMQ, and a new
+// database over TCP with the usual query plans. Benchmarks and long tests do. The others take what is cheaper.
+func runsAsInstalled(t testing.TB) bool {
+	_, isBenchmark := t.(*testing.B)
+	return isBenchmark || longTests.MatchString(t.Name()) || os.Getenv(asInstalledVariable) != ""
 }

@@ -72,6 +72,7 @@ type serverPool struct {
 	broker          lazy[*PrivateBroker]
 	clean           brokerPool
 	leased          sync.Map // maps each testing.TB to the BrokerInfo that CleanBroker returned for it
+	inMemory        sync.Map // the same for ControllerBroker
 	engine          lazy[string]
 	podman          lazy[string]
 	recentDockers   sync.Map // maps an image store to a *lazy[string]

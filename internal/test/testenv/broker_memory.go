@@ -1,0 +1,36 @@
+package testenv
+
+import (
+	"net/url"
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/membroker"
+)
+
+// MemoryBroker starts an empty broker in this process, which stops after the test. See [membroker] for its limits.
+func MemoryBroker(t testing.TB) BrokerInfo {
+	t.Helper()
+	b := membroker.Start(t)
+	address := url.URL{Scheme: "amqps", User: url.UserPassword(membroker.User, membroker.Password), Host: b.Host, Path: "/"}
+	return BrokerInfo{
+		URL: address.String(), AdminURL: b.AdminURL, User: membroker.User, Password: membroker.Password,
+		Fingerprint: b.Fingerprint, Host: b.Host, CA: b.CA,
+	}
+}
+
+// ControllerBroker returns an empty broker for a test that is about a controller, and not about the broker: a [MemoryBroker],
+// or a [CleanBroker] if the test [runsAsInstalled]. A test gets the same broker from each call.
+func ControllerBroker(t testing.TB) BrokerInfo {
+	t.Helper()
+	skipShort(t)
+	if runsAsInstalled(t) {
+		return CleanBroker(t)
+	}
+	if broker, ok := servers.inMemory.Load(t); ok {
+		return broker.(BrokerInfo)
+	}
+	broker := MemoryBroker(t)
+	servers.inMemory.Store(t, broker)
+	t.Cleanup(func() { servers.inMemory.Delete(t) })
+	return broker
+}
