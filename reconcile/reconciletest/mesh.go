@@ -1,7 +1,8 @@
-// Package reconciletest runs a controller against a real database and broker for tests. It fakes the
+// Package reconciletest runs a controller against PostgreSQL and a broker for tests. It fakes the
 // catalogue by writing its tables, and fakes builders and hosts by sending their messages.
 //
-// Each test has its own database and an empty broker, so tests may run in parallel.
+// Each test has its own database and an empty broker, so tests may run in parallel. The broker is RabbitMQ for benchmarks and
+// for tests named TestLong… or TestSoak…. The others get one in the process, unless MESH_TEST_AS_INSTALLED is set.
 package reconciletest
 
 import (
@@ -43,7 +44,7 @@ var databases = testenv.Migrated(func(ctx context.Context, pool *store.Pool) err
 // without reaching the network.
 var placeholderRegistry = inventory.Registry{URL: "https://10.0.0.1:99999", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"}
 
-// Mesh is a test controller that uses a real database and broker. Its methods can be called while it runs.
+// Mesh is a test controller with its own database and broker. Its methods can be called while it runs.
 type Mesh struct {
 	*reconcile.Controller
 	T      testing.TB
@@ -60,7 +61,7 @@ func New(t testing.TB, options ...func(*reconcile.Config)) *Mesh {
 	t.Helper()
 	broker := testenv.ControllerBroker(t)
 	m := &Mesh{T: t, Broker: broker, Config: reconcile.Config{
-		Mesh: "lab", Version: "test", Database: databases.Database(t), DeclarationKey: Key(t),
+		Mesh: "lab", Version: "test", Database: databases.ControllerDatabase(t), DeclarationKey: Key(t),
 		Broker:      bus.Config{URL: broker.URL, Fingerprints: []string{broker.Fingerprint}, Name: "controller"},
 		Admin:       bus.Admin{URL: broker.AdminURL, User: broker.User, Password: broker.Password},
 		RegistryKey: Key(t), Approvals: 1,

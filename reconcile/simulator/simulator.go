@@ -79,8 +79,8 @@ func New(t testing.TB, config extension.Config) *Simulation {
 		config.Log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	}
 	url := migratedDatabase(t, config)
-	if _, isTest := t.(*testing.T); isTest { // PostgreSQL would plan each statement five times, which takes longer than running it
-		url += "&plan_cache_mode=force_generic_plan"
+	if _, isTest := t.(*testing.T); isTest {
+		url = testenv.TunedURL(t, url)
 	}
 	pool, err := store.Open(t.Context(), url)
 	if err != nil {

@@ -3,7 +3,9 @@ package testenv
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -83,6 +85,23 @@ func (p *Template) Database(t testing.TB) string {
 	return createDatabase(t, p.name)
 }
 
+// ControllerDatabase is like [Template.Database], but returns a [TunedURL] unless the test [runsAsInstalled].
+func (p *Template) ControllerDatabase(t testing.TB) string {
+	t.Helper()
+	if runsAsInstalled(t) {
+		return p.Database(t)
+	}
+	return TunedURL(t, p.Database(t))
+}
+
+// TunedURL changes the URL of a test database to save CPU time. It names the server's Unix socket, which needs no password. It
+// also has each statement planned once: PostgreSQL would plan each of the first five executions, which takes longer than they do.
+func TunedURL(t testing.TB, address string) string {
+	t.Helper()
+	server := servers.postgres.getOrStart(t, startPostgres)
+	return address + "&" + url.Values{"host": {server.Dir}, "options": {"--plan_cache_mode=force_generic_plan"}}.Encode()
+}
+
 func createDatabase(t testing.TB, template string) string {
 	t.Helper()
 	server := servers.postgres.getOrStart(t, startPostgres)
@@ -130,6 +149,7 @@ func startPostgres(ctx context.Context) (foundation.Postgres, error) {
 		Settings: map[string]string{
 			"fsync": "off", "synchronous_commit": "off", "full_page_writes": "off",
 			"max_connections": "300", "shared_buffers": "64MB", "autovacuum_naptime": "10s",
+			"update_process_title": "off",
 		},
 	}
 	if os.Geteuid() == 0 {
@@ -144,7 +164,11 @@ func startPostgres(ctx context.Context) (foundation.Postgres, error) {
 		return config, err
 	}
 	config.Dir, config.Port = dir, free[0]
+	config.Settings["unix_socket_directories"] = dir
 	if err := config.Init(ctx); err != nil {
+		return config, err
+	}
+	if err := trustSocket(dir); err != nil {
 		return config, err
 	}
 	command, err := config.Command()
@@ -156,4 +180,14 @@ func startPostgres(ctx context.Context) (foundation.Postgres, error) {
 		return config, err
 	}
 	return config, server.waitReady(ctx, config.WaitReady)
+}
+
+// trustSocket lets clients of the Unix socket in without a password. Only the server's user and root can enter its directory.
+func trustSocket(dir string) error {
+	file := filepath.Join(dir, "data", "pg_hba.conf")
+	rules, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, append(rules, "local all all trust\n"...), 0o600)
 }

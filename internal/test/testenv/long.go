@@ -57,8 +57,8 @@ const asInstalledVariable = "MESH_TEST_AS_INSTALLED"
 
 var longTests = regexp.MustCompile(LongTests)
 
-// runsAsInstalled reports whether a test's controller must use its servers as an installed one does: RabbitMQ, and a new
-// database over TCP with the usual query plans. Benchmarks and long tests do. The others take what is cheaper.
+// runsAsInstalled reports whether a test's controller must use its servers as an installed one does: RabbitMQ, and
+// PostgreSQL over TCP with the usual query plans. Benchmarks and long tests do. The others take what is cheaper.
 func runsAsInstalled(t testing.TB) bool {
 	_, isBenchmark := t.(*testing.B)
 	return isBenchmark || longTests.MatchString(t.Name()) || os.Getenv(asInstalledVariable) != ""
