@@ -63,6 +63,10 @@ carried: deps build ## Build dist/mesh, the installer for air-gapped machines
 test: deps-test ## Run the unit and integration tests, and those on one installed mesh
 	@TIER=standard scripts/test
 
+.PHONY: test-changed
+test-changed: deps-test ## Run the part of `make test` that your changes can affect, until a test fails (BASE=main)
+	@TIER=changed scripts/test -failfast
+
 .PHONY: check-release
 check-release: ## Run every stage that this commit has not passed yet (STAGES='lab cli' or BUDGET=20m selects some)
 	@scripts/machine debian

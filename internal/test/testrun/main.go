@@ -32,6 +32,7 @@ type options struct {
 	dir      string // directory of the Go module to test; "" is the working directory
 	packages string
 	tier     string
+	base     string // the changed tier compares with the merge base of this commit
 	groups   string
 	skips    string
 	log      string
@@ -78,7 +79,8 @@ func printDeps(groups []string) error {
 func parseOptions() options {
 	var o options
 	flag.StringVar(&o.packages, "packages", "./...", "package patterns, separated by spaces")
-	flag.StringVar(&o.tier, "tier", "all", "tests to run: unit, integration, e2e, standard, long or all")
+	flag.StringVar(&o.tier, "tier", "all", "tests to run: unit, integration, e2e, standard, changed, long or all")
+	flag.StringVar(&o.base, "base", "main", "branch or commit that the changed tier compares with")
 	flag.StringVar(&o.groups, "groups", "", "stages for the long tier, separated by spaces; the default is every long one")
 	flag.StringVar(&o.skips, "skips", "any", "which skipped tests to allow without failing the run: any, expected (those listed in skips.go) or none")
 	flag.StringVar(&o.log, "log", os.DevNull, "file that receives the output of go test -json")
@@ -98,9 +100,13 @@ func runTestStages(ctx context.Context, o options, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	commands, err := plan(ctx, o)
+	commands, err := plan(ctx, o, out)
 	if err != nil {
 		return err
+	}
+	if o.tier == changedTier && len(commands) == 0 {
+		fmt.Fprintln(out, "No test is affected.")
+		return nil
 	}
 	log, err := os.Create(o.log)
 	if err != nil {
@@ -129,12 +135,17 @@ func runTestStages(ctx context.Context, o options, out io.Writer) error {
 	return nil
 }
 
-func plan(ctx context.Context, o options) ([]invocation, error) {
+func plan(ctx context.Context, o options, out io.Writer) ([]invocation, error) {
 	packages, err := listPackages(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	parts, err := findTier(o.tier, strings.Fields(o.groups))
+	var parts []stage
+	if o.tier == changedTier {
+		parts, err = findChangedTier(ctx, o, out)
+	} else {
+		parts, err = findTier(o.tier, strings.Fields(o.groups))
+	}
 	if err != nil {
 		return nil, err
 	}

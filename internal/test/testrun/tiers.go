@@ -28,6 +28,14 @@ func standardTests(packages func(dir string) bool) selection {
 	}
 }
 
+// mixedTests is like [standardTests], for packages that may include the e2e tests. Those mostly wait for their mesh, so they
+// run beside the others, as one more package.
+func mixedTests(packages func(dir string) bool) selection {
+	tests := standardTests(packages)
+	tests.flags = []string{fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+2)}
+	return tests
+}
+
 // longPackages contain only long tests.
 var longPackages = []string{"./e2e/lab", "./e2e/bare"}
 
@@ -43,10 +51,7 @@ func findTier(tier string, groups []string) ([]stage, error) {
 	case "e2e":
 		return []stage{e2e}, nil
 	case "standard":
-		// The e2e tests mostly wait for their mesh, so they run beside the others, as one more package.
-		all := standardTests(isAnyPackage)
-		all.flags = []string{fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+2)}
-		return []stage{{name: "unit, integration and e2e", tests: all}}, nil
+		return []stage{{name: "unit, integration and e2e", tests: mixedTests(isAnyPackage)}}, nil
 	case "long":
 		return findTestStages(groups)
 	case "all": // labs would starve the integration tests of CPU
@@ -54,7 +59,7 @@ func findTier(tier string, groups []string) ([]stage, error) {
 		e2e.tests = selection{packages: isEndToEnd}
 		return []stage{integration, e2e}, nil
 	}
-	return nil, fmt.Errorf("unknown tier %q: use unit, integration, e2e, standard, long or all", tier)
+	return nil, fmt.Errorf("unknown tier %q: use unit, integration, e2e, standard, changed, long or all", tier)
 }
 
 // planInvocations returns a go test command for each stage that selects some of the packages.
