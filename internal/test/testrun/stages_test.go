@@ -52,7 +52,9 @@ func TestLongOnEachEngine(t *testing.T) { engines(t) }`)
 const checkout = "../../.."
 
 // otherModules names the test that runs the tests of each nested Go module.
-var otherModules = map[string]testFunction{"./examples/plugin-widgets": {dir: ".", name: "TestLongExamplePluginBuildsAndPassesItsTests"}}
+var otherModules = map[string]testFunction{"./examples/plugin-widgets": {
+	dir: "./internal/test/guards", name: "TestLongExamplePluginBuildsAndPassesItsTests",
+}}
 
 // findTestsWithoutStage returns the test functions under root that make check-release would not run.
 func findTestsWithoutStage(t *testing.T, root string) (names []string) {
