@@ -39,10 +39,12 @@ build: ## Build the programs into bin/
 	@echo "compiling the programs into $(BIN)/, which takes a few minutes the first time"
 	@. scripts/goenv; exec $(GOBUILD) -o $(BIN)/ $(addprefix ./cmd/,$(PROGRAMS))
 
+# Only this machine's platform shares compiled packages with the other targets. The rest compile faster without optimisation.
 .PHONY: cross-compile
 cross-compile: ## Check that the CLI compiles for every platform of a release
 	@$(GOENV) while read -r target; do echo "compiling the CLI for $$target"; \
-		GOOS=$${target%/*} GOARCH=$${target#*/} $(GOBUILD) -o /dev/null ./cmd/mesh; done <packages/targets
+		fast=; [ $$target = "$$(go env GOHOSTOS)/$$(go env GOHOSTARCH)" ] || fast='-gcflags=all=-dwarf=false -N -l'; \
+		GOOS=$${target%/*} GOARCH=$${target#*/} $(GOBUILD) $${fast:+"$$fast"} -o /dev/null ./cmd/mesh; done <packages/targets
 
 .PHONY: packages
 packages: ## Build a release into dist/ (TARGETS="linux/amd64 darwin/arm64" selects platforms)
