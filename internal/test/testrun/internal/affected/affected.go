@@ -152,7 +152,7 @@ func (c change) programsNamedBy(p *sourcePackage) []string {
 // readThroughRoot returns the files that a package's tests use if they have a path to the checkout's root, such as "../..".
 func readThroughRoot(dir string) func(file string) bool {
 	switch dir {
-	case "builder", "builder/archive", "builder/plan", "reconcile", "schema": // the path is input that must be refused
+	case "builder", "builder/archive", "builder/plan", "reconcile", "reconcile/host", "schema": // the path is input that must be refused
 		return func(string) bool { return false }
 	case "e2e", "genesis", "genesis/internal/preflight": // they install a mesh from the source
 		return func(file string) bool { return !isTestFile(file) && !isDocumentation(file) }
