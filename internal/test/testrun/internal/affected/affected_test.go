@@ -17,7 +17,7 @@ var checkout = map[string]string{
 	"base/a_test.go":                "package base",
 	"lib/lib.go":                    "package lib\nimport _ \"m/base\"\n//go:embed all:static sub/*.txt\nvar files embed.FS",
 	"lib/a_test.go":                 `package lib; const escape = "../../etc/passwd"`,
-	"lib/sub/a_test.go":             "package sub",
+	"lib/sub/a_test.go":             `package sub; var commits = first + ".." + last`,
 	"cmd/tool-a/main.go":            `package main; import _ "m/lib"`,
 	"cmd/tool-a/a_test.go":          "package main",
 	"builds/a_test.go":              `package builds; var program = "../cmd/tool-" + name`,

@@ -99,19 +99,20 @@ func embedPatterns(file *ast.File, dir string) []string {
 	return patterns
 }
 
-// relativePaths returns the string literals that may be relative paths. One that is continued with + ends in a wildcard.
+// relativePaths returns the string literals that may start a relative path. One that is continued with + ends in a wildcard.
 func relativePaths(file *ast.File) []string {
 	var paths []string
-	continued := map[ast.Expr]bool{}
+	continued, suffixes := map[ast.Expr]bool{}, map[ast.Expr]bool{}
 	ast.Inspect(file, func(node ast.Node) bool {
 		switch node := node.(type) {
 		case *ast.ImportSpec:
 			return false
 		case *ast.BinaryExpr:
 			continued[node.X] = node.Op == token.ADD
+			suffixes[node.Y] = node.Op == token.ADD
 		case *ast.BasicLit:
 			text, _ := strconv.Unquote(node.Value) // empty for a number
-			if !isRelativePath(text) {
+			if suffixes[node] || !isRelativePath(text) {
 				break
 			}
 			if continued[node] {
