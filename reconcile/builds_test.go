@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
@@ -227,6 +228,7 @@ func TestDuplicateResultsAreIgnored(t *testing.T) {
 }
 
 func TestForgedResultsAreRefusedAndRecorded(t *testing.T) {
+	testenv.UseRabbitMQ(t)
 	m := newMesh(t)
 	m.Source("web", "1")
 	m.Source("controller", "1")
@@ -391,6 +393,7 @@ func (m *mesh) expirePublishedJobs() {
 }
 
 func TestDeadLetteredJobFailsBuild(t *testing.T) {
+	testenv.UseRabbitMQ(t)
 	m := newMesh(t)
 	m.Source("web", "1")
 	id := mustCall(m, api.BuildRequest, api.BuildRequestIn{Behind: true}).Builds[0].ID

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
@@ -205,6 +206,7 @@ func TestRunningBuildIsSupersededByNewerSuccess(t *testing.T) {
 }
 
 func TestBuilderAccountCannotCancel(t *testing.T) {
+	testenv.UseRabbitMQ(t)
 	m := newMesh(t)
 	conn := m.Dial("n1", bus.BuilderAccount)
 	err := conn.Bind(t.Context(), bus.BuildsCancelled, bus.Binding{Exchange: bus.Answers, Key: bus.KeyBuildCancelled("x")})

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -184,6 +185,7 @@ func TestCommandCancelledDuringDeliveryIsNotPublished(t *testing.T) {
 // The test also sends a response that contains NUL bytes. If the controller failed to store it, the broker
 // would redeliver it forever.
 func TestHostCanOnlyUpdateOwnCommands(t *testing.T) {
+	testenv.UseRabbitMQ(t)
 	m := newMesh(t)
 	m.Join("n1")
 	m.Join("n2")

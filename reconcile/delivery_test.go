@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
@@ -184,6 +185,7 @@ func TestLostDeclarationIsRepublished(t *testing.T) {
 }
 
 func TestForgedAndStaleReportsAreIgnored(t *testing.T) {
+	testenv.UseRabbitMQ(t)
 	m := newMesh(t)
 	one, two := m.addNode("n1"), m.addNode("n2")
 	// Node n1 forges a report for n2, and sends it with n1's routing key.

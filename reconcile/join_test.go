@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -60,6 +61,7 @@ func newMeshWithAnAddress(t *testing.T) *mesh {
 }
 
 func TestJoinSecretsAreNotStoredOrLogged(t *testing.T) {
+	testenv.UseRabbitMQ(t)
 	m := newMeshWithAnAddress(t)
 	token := m.inviteNode(api.NodeInviteIn{Node: "n7"})
 	if token.URL != "https://10.0.0.1:7443" || time.Until(token.Expires) > 16*time.Minute {

@@ -239,6 +239,7 @@ func (m keyedMesh) rejoinN2() {
 }
 
 func TestNewKeysReplaceLoginsAndKeepSecretsAndVersions(t *testing.T) {
+	testenv.UseRabbitMQ(t)
 	m := newKeyedMesh(t)
 	if got := m.status().Restarts; !slices.Equal(got, []string{"shop", "worker"}) {
 		t.Errorf("predicted restarts = %q, want shop and worker", got)

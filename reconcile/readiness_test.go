@@ -16,6 +16,7 @@ import (
 )
 
 func TestReadinessWaitsForConsumersUnlessTheBrokerIsDown(t *testing.T) {
+	testenv.UseRabbitMQ(t)
 	m := newMesh(t)
 	m.Stop()
 	must := func(err error) {

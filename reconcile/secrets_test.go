@@ -225,6 +225,7 @@ func TestBuilderIsBlockedUntilIssued(t *testing.T) {
 }
 
 func TestBuilderIssueSealsScopedAccount(t *testing.T) {
+	testenv.UseRabbitMQ(t)
 	m := newMesh(t)
 	n, other := m.addNode("n1"), m.addNode("n2")
 	n.consumeDeclarations()

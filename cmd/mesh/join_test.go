@@ -66,6 +66,7 @@ func TestJoinAndDeploy(t *testing.T) {
 }
 
 func TestRejoinRotatesSecretsAndBrokerAccount(t *testing.T) {
+	testenv.UseRabbitMQ(t)
 	j := newJoinableMesh(t, "127.0.0.1")
 	account := func() string {
 		info, err := j.Config.Admin.Account(t.Context(), bus.NodeName("n2"))

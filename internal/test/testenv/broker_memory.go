@@ -18,12 +18,12 @@ func MemoryBroker(t testing.TB) BrokerInfo {
 	}
 }
 
-// ControllerBroker returns an empty broker for a test that is about a controller, and not about the broker: a [MemoryBroker],
-// or a [CleanBroker] if the test [runsAsInstalled]. A test gets the same broker from each call.
+// ControllerBroker returns a broker for a test's controller, the same from each call. It is a [MemoryBroker], unless the test
+// [runsAsInstalled] or has called [UseRabbitMQ].
 func ControllerBroker(t testing.TB) BrokerInfo {
 	t.Helper()
 	skipShort(t)
-	if runsAsInstalled(t) {
+	if _, leased := servers.leased.Load(t); leased || runsAsInstalled(t) {
 		return CleanBroker(t)
 	}
 	if broker, ok := servers.inMemory.Load(t); ok {
@@ -33,4 +33,10 @@ func ControllerBroker(t testing.TB) BrokerInfo {
 	servers.inMemory.Store(t, broker)
 	t.Cleanup(func() { servers.inMemory.Delete(t) })
 	return broker
+}
+
+// UseRabbitMQ makes [ControllerBroker] return a [CleanBroker]. A test that depends on the broker's behaviour calls it first.
+func UseRabbitMQ(t testing.TB) {
+	t.Helper()
+	CleanBroker(t)
 }
