@@ -93,8 +93,8 @@ func recordRepositoryChange(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, n
 	return inventory.RecordHandover(ctx, tx, compose.Handover{Module: module, Previous: module, Repository: mesh.DataRepository(module), Data: data})
 }
 
-// RehearseRenames holds a predicted first build back, as recording the real one would if its commit removes modules that have data.
-func RehearseRenames(ctx context.Context, tx pgx.Tx, next schema.Manifest, removed []string) error {
+// RehearseRenames implements [ports.Builds].
+func (port) RehearseRenames(ctx context.Context, tx pgx.Tx, next schema.Manifest, removed []string) error {
 	if len(removed) == 0 {
 		return nil
 	}
@@ -204,10 +204,13 @@ func describeVolumesAndSecrets(ctx context.Context, tx pgx.Tx, module string) (d
 		data = append(data, "volume "+v.Name+" on "+v.Node)
 	}
 	names, err := secrets.OwnSecretNames(ctx, tx, module)
+	if err != nil {
+		return nil, err
+	}
 	for _, name := range names {
 		data = append(data, "secret "+name)
 	}
-	return data, err
+	return data, nil
 }
 
 // compareDataPaths describes the paths in which old stores data, divided by whether next uses them too.

@@ -23,11 +23,15 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 	if err := u.pullImageIfMissing(ctx, w); err != nil {
 		return "", err
 	}
-	handover, err := u.factory.startFileHandover(ctx, u.modulePlan, w, u.suspend)
+	handover, err := u.startHandover(ctx, w)
 	if err != nil {
 		return "", err
 	}
 	if err := handover.checkCopies(ctx); err != nil {
+		return "", err
+	}
+	sharing, err := u.shareKeptPaths(ctx, handover)
+	if err != nil {
 		return "", err
 	}
 	id, err := u.createWithFiles(ctx, handover, true)
@@ -39,6 +43,9 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 		id, err = u.createWithFiles(ctx, handover, false)
 	}
 	if err != nil {
+		return "", err
+	}
+	if err := sharing.addLinks(ctx, id); err != nil {
 		return "", err
 	}
 	if err := u.containerFiles.chownContainerFiles(ctx, w, id); err != nil {
@@ -122,6 +129,9 @@ func (f *containerFactory) containerDefinition(ctx context.Context, p *modulePla
 		return d, err
 	}
 	check, err := json.Marshal(f.imageHealthcheck(ctx, w, image))
+	if err != nil {
+		return engine.Definition{}, err
+	}
 	module, id, _ := strings.Cut(w.ID, "/")
 	d.NoModuleAlias = !p.getsModuleAlias(w)
 	d.Supervised = process.Supervised(expanded, image.Entrypoint)
@@ -135,7 +145,7 @@ func (f *containerFactory) containerDefinition(ctx context.Context, p *modulePla
 		engine.LabelGeneration:  strconv.FormatInt(p.declaration.Generation, 10),
 		engine.LabelHealthcheck: string(check),
 	})
-	return d, err
+	return d, nil
 }
 
 // getsModuleAlias reports whether the module's name resolves to a container on its networks.

@@ -33,7 +33,7 @@ func Extension(points restorepoint.Service) extension.Extension {
 	periodic := []extension.Periodic{{Key: workKey, Every: idleInterval}}
 	return extension.Extension{
 		Name:       "environments",
-		Requires:   []string{"builds", "capacity", "delivery"},
+		Requires:   []string{"builds", "capacity", "delivery", "state"},
 		Migrations: extension.Migrations(migrations, "environments"),
 		API:        s.methods,
 		Reconcilers: []extension.Reconciler{
@@ -97,6 +97,9 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 		return nil, err
 	}
 	findings, err := findFailingActions(ctx, c.Store)
+	if err != nil {
+		return nil, err
+	}
 	for _, e := range all {
 		if e.BackupFailure != "" {
 			findings = append(findings, api.Finding{
@@ -111,5 +114,5 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 			})
 		}
 	}
-	return findings, err
+	return findings, nil
 }

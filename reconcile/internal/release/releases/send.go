@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 )
 
@@ -75,13 +76,14 @@ func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]chan
 		for i, changes := range declarations {
 			updates[i] = o.update(ctx, tx, changes)
 		}
-		sent, err = r.delivery.SendAll(ctx, r.ext, tx, updates, known)
+		sent, err = r.delivery.SendAll(withRoutePartners(ctx, declarations), r.ext, tx, updates, known)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	if refused == "" {
+		r.routes = routing.Observer{}
 		for node, last := range sent {
 			r.cache.put(node, last)
 		}
