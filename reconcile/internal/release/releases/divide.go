@@ -3,7 +3,6 @@ package releases
 import (
 	"context"
 	"maps"
-	"reflect"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -11,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -24,7 +24,6 @@ type division struct {
 	parts   map[string]*release    // by module
 	// rewired names the server whose new address makes the push send whole nodes.
 	rewired string
-	moves   []delivery.AddressMove
 }
 
 // nodeChange is what a push means for one node.
@@ -46,8 +45,8 @@ func (n *nodeChange) getsSectionsFirst(module string, modules []string) bool {
 var servers = []string{"broker", "postgres", "registry"}
 
 // divide drafts the releases of a push. It changes nothing.
-func divide(ctx context.Context, q extension.Queryer, in api.PushIn, reviewed []delivery.Reviewed, moves []delivery.AddressMove, by string) (*division, error) {
-	d := &division{in: in, moves: moves, nodes: map[string]*nodeChange{}, parts: map[string]*release{}}
+func divide(ctx context.Context, q extension.Queryer, in api.PushIn, reviewed []delivery.Reviewed, by string) (*division, error) {
+	d := &division{in: in, nodes: map[string]*nodeChange{}, parts: map[string]*release{}}
 	for _, r := range reviewed {
 		d.results = append(d.results, r.Result)
 		if r.Result.State == api.NodePushed {
@@ -83,6 +82,17 @@ func (d *division) addNode(r delivery.Reviewed, by string) {
 		}
 		d.parts[module].Targets[r.Result.Node] = target{Modules: []string{module}}
 	}
+}
+
+// newCache returns a cache of the nodes as they were reviewed.
+func (d *division) newCache() *nodeCache {
+	cache := newNodeCache()
+	for node, n := range d.nodes {
+		if n.named {
+			cache.putDeclaration(node, n.Last)
+		}
+	}
+	return cache
 }
 
 // changedManifests returns the digests of the changed modules, before and after the push.
@@ -136,59 +146,41 @@ func (d *division) findRewiredServer() string {
 
 // draftTargets gives each release the parts of the declarations that concern its module and its providers.
 func (d *division) draftTargets(ctx context.Context, q extension.Queryer) error {
-	mesh, err := inventory.MeshOfDependencies(ctx, q)
+	snapshot, err := inventory.ReadSnapshot(ctx, q, sortedKeys(d.nodes))
 	if err != nil {
 		return err
 	}
-	holders, err := grantHolders(ctx, q, sortedKeys(d.parts))
+	holders, err := replicas.GrantHolders(ctx, q, sortedKeys(d.parts))
 	if err != nil {
 		return err
 	}
 	for module, r := range d.parts {
-		var queue []replica
-		for node := range r.Targets {
-			queue = append(queue, replica{Module: module, Node: node})
-		}
-		modulesOn := map[string][]string{}
-		for _, node := range holders[module] {
-			if _, err := d.resolve(ctx, q, mesh, node); err != nil {
-				return err
-			}
-			modulesOn[node] = nil
-		}
-		for ; len(queue) > 0; queue = queue[1:] {
-			next := queue[0]
-			if slices.Contains(modulesOn[next.Node], next.Module) {
-				continue
-			}
-			modulesOn[next.Node] = append(modulesOn[next.Node], next.Module)
-			n, err := d.resolve(ctx, q, mesh, next.Node)
-			if err != nil {
-				return err
-			}
-			for _, used := range n.providers[next.Module] {
-				queue = append(queue, replica{Module: used.Module, Node: used.Node})
-			}
+		modulesOn, err := walkProviders(r, holders[module], func(node string) (map[string][]provider, error) { return d.resolve(ctx, q, snapshot, node) })
+		if err != nil {
+			return err
 		}
 		d.fillTargets(r, modulesOn)
 	}
 	return nil
 }
 
-// resolve returns a node with its modules' providers. It reads the node if the push does not name it.
-func (d *division) resolve(ctx context.Context, q extension.Queryer, mesh compose.Mesh, node string) (*nodeChange, error) {
+// resolve returns the providers of a node's modules. It reads the node if the push does not name it.
+func (d *division) resolve(ctx context.Context, q extension.Queryer, snapshot inventory.Snapshot, node string) (map[string][]provider, error) {
 	if d.nodes[node] == nil {
 		state, err := delivery.ReadComposed(ctx, q, node)
 		if err != nil {
+			return nil, err
+		}
+		if snapshot, err = inventory.ReadSnapshot(ctx, q, []string{node}); err != nil {
 			return nil, err
 		}
 		d.nodes[node] = &nodeChange{Reviewed: delivery.Reviewed{Next: new(splice.Compactor).Compact(state)}}
 	}
 	n := d.nodes[node]
 	if n.providers == nil {
-		n.providers = providersOf(compose.Resolve(mesh, node))
+		n.providers = providersOf(compose.Resolve(snapshot.Mesh, node))
 	}
-	return n, nil
+	return n.providers, nil
 }
 
 func (d *division) fillTargets(r *release, modulesOn map[string][]string) {
@@ -201,19 +193,17 @@ func (d *division) fillTargets(r *release, modulesOn map[string][]string) {
 	r.Part.Providers = slices.DeleteFunc(sortedKeys(involved), func(module string) bool { return module == r.Module || d.parts[module] == nil })
 	r.Part.Whole = true
 	r.Part.Large = len(modulesOn) > manyNodes
-	var previous splice.State
 	for node, modules := range modulesOn {
 		n, t := d.nodes[node], r.Targets[node]
-		t.State = n.Next.Select(modules...).Only(modules, func(g schema.GrantID) bool { return involved[g.Consumer] || g.Provider == r.Module }).
-			WithDataGeneration(n.Next.Outline, r.Module)
-		if r.Part.Large && n.getsSectionsFirst(r.Module, modules) { // its token is sealed for the node, so no two targets would be equal
-			t.NoRegistry = true
-			t.State = t.State.WithRegistry(splice.State{})
-		}
-		if shared := previous.On(node); reflect.DeepEqual(&shared, &t.State) { // most replicas are equal
-			t.State = shared
-		}
-		previous = t.State
+		t.NoRegistry = r.Part.Large && n.getsSectionsFirst(r.Module, modules) // it would be half of each target
+		t.State = &lazyState{load: func() splice.State {
+			concerns := func(g schema.GrantID) bool { return involved[g.Consumer] || g.Provider == r.Module }
+			state := n.Next.Select(modules...).Only(modules, concerns).WithDataGeneration(n.Next.Outline, r.Module)
+			if t.NoRegistry {
+				return state.WithRegistry(splice.State{})
+			}
+			return state
+		}}
 		t.Whole = n.whole
 		t.Providers = map[string][]provider{}
 		for _, module := range modules {

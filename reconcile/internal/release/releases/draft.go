@@ -2,7 +2,6 @@ package releases
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -12,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -88,25 +88,13 @@ func (d *drafter) chooseNodes(ctx context.Context) ([]string, error) {
 	leaving := slices.DeleteFunc(sortedKeys(deployed), func(node string) bool { return slices.Contains(assigned, node) || excluded(node) })
 	assigned = slices.DeleteFunc(assigned, excluded)
 	if len(assignments)+len(deployed) == 0 {
-		return NodesWithLogins(ctx, d.tx, r.Module)
+		return replicas.NodesWithLogins(ctx, d.tx, r.Module)
 	}
 	if r.Kind == api.ReleaseScale && len(assigned) > 0 {
 		err = d.pinDeployedVersion(ctx, deployed, assigned, leaving)
 		assigned = sortedKeys(d.pinned)
 	}
 	return append(assigned, leaving...), err
-}
-
-// NodesWithLogins returns the nodes for which a provider has a login of a module. A failed first deploy leaves some.
-func NodesWithLogins(ctx context.Context, q extension.Queryer, module string) (nodes []string, err error) {
-	err = q.QueryRow(ctx, `
-SELECT ARRAY(SELECT name FROM mesh.nodes WHERE name IN (
-  SELECT split_part(login, '.', 3) FROM (`+lastPushedSQL+`) d, jsonb_array_elements(body->'resources') r, split_part(r->>'id', '/grant.', 2) login
-  WHERE split_part(login, '.', 2) = $1) ORDER BY 1)`, module).Scan(&nodes)
-	if err != nil {
-		return nil, fmt.Errorf("list the logins of %s: %w", module, err)
-	}
-	return nodes, nil
 }
 
 // pinDeployedVersion pins the module on the nodes where it must be added, resized, stopped or started. A new replica gets
@@ -182,7 +170,9 @@ func (d *drafter) compose(ctx context.Context, node string) error {
 		return err
 	}
 	t := d.release.Targets[node]
-	t.State, t.Providers, t.Blocked = draft.State, providersOf(draft.Resolution), draft.Blocked
+	t.State = stateOf(draft.State)
+	t.Providers = providersOf(draft.Resolution)
+	t.Blocked = draft.Blocked
 	d.release.Targets[node] = t
 	for _, other := range draft.Stale {
 		d.stale[other] = true
@@ -194,7 +184,18 @@ func (d *drafter) compose(ctx context.Context, node string) error {
 // draftProviders composes the nodes of the module's past and future providers. Composing a consumer generates its
 // grants, so a provider that was composed before it is composed again.
 func (d *drafter) draftProviders(ctx context.Context) error {
-	if err := d.release.addProviderNodes(ctx, d.tx, d.compose); err != nil {
+	r := d.release
+	holders, err := replicas.GrantHolders(ctx, d.tx, r.locks)
+	if err != nil {
+		return err
+	}
+	_, err = walkProviders(r, holders[r.Module], func(node string) (_ map[string][]provider, err error) {
+		if _, drafted := r.Targets[node]; !drafted {
+			err = d.compose(ctx, node)
+		}
+		return r.Targets[node].Providers, err
+	})
+	if err != nil {
 		return err
 	}
 	for _, node := range sortedKeys(d.release.Targets) {
@@ -207,46 +208,31 @@ func (d *drafter) draftProviders(ctx context.Context) error {
 	return nil
 }
 
-// addProviderNodes calls add for each node that is not a target yet, and either hosts a direct or indirect provider
-// of the release's modules or holds one of their grants. add must make the node a target.
-func (r *release) addProviderNodes(ctx context.Context, q extension.Queryer, add func(context.Context, string) error) error {
+// walkProviders returns, by node, the module and the direct and indirect providers that a release of it concerns there. The nodes
+// that hold one of its grants have an entry too. providersOn returns a node's providers by consumer, and is called for each entry.
+func walkProviders(r *release, holders []string, providersOn func(node string) (map[string][]provider, error)) (map[string][]string, error) {
 	var queue []provider
 	for _, node := range sortedKeys(r.Targets) {
-		for _, module := range r.Targets[node].Modules {
-			queue = append(queue, provider{Module: module, Node: node})
+		queue = append(queue, provider{Module: r.Module, Node: node})
+	}
+	modulesOn := map[string][]string{}
+	for _, node := range holders {
+		modulesOn[node] = nil
+		if _, err := providersOn(node); err != nil {
+			return nil, err
 		}
 	}
-	holders, err := grantHolders(ctx, q, r.locks)
-	if err != nil {
-		return err
-	}
-	for _, node := range holders[r.Module] {
-		queue = append(queue, provider{Node: node})
-	}
-	for seen := map[provider]bool{}; len(queue) > 0; queue = queue[1:] {
+	for ; len(queue) > 0; queue = queue[1:] {
 		next := queue[0]
-		if _, drafted := r.Targets[next.Node]; !drafted {
-			if err := add(ctx, next.Node); err != nil {
-				return err
-			}
+		if slices.Contains(modulesOn[next.Node], next.Module) {
+			continue
 		}
-		if !seen[next] {
-			seen[next], queue = true, append(queue, r.Targets[next.Node].Providers[next.Module]...)
+		modulesOn[next.Node] = append(modulesOn[next.Node], next.Module)
+		used, err := providersOn(next.Node)
+		if err != nil {
+			return nil, err
 		}
+		queue = append(queue, used[next.Module]...)
 	}
-	return nil
-}
-
-// grantHolders returns, by consumer, the nodes whose last declaration has one of its grants.
-func grantHolders(ctx context.Context, q extension.Queryer, consumers []string) (holders map[string][]string, err error) {
-	err = q.QueryRow(ctx, `
-SELECT jsonb_object_agg(consumer, names) FROM (
-  SELECT consumer, array_agg(DISTINCT node) AS names
-  FROM (`+lastPushedSQL+`) d, jsonb_path_query(body, '$.resources[*].id ? (@ like_regex "/grant[.]")') id,
-    split_part(split_part(id #>> '{}', '/grant.', 2), '.', 2) consumer
-  WHERE consumer = ANY($1) GROUP BY consumer) grouped`, consumers).Scan(&holders)
-	if err != nil {
-		return nil, fmt.Errorf("list the nodes that hold grants: %w", err)
-	}
-	return holders, nil
+	return modulesOn, nil
 }

@@ -49,7 +49,6 @@ type pushRunner struct {
 	own   *runner
 	parts []*runner // those that were unfinished at some time in this pass
 	order *siblings
-	ahead map[string][]api.Release // by module: the unfinished releases that precede a queued part
 }
 
 func newPushRunner(own *runner) *pushRunner {
@@ -98,6 +97,7 @@ func (p *pushRunner) startWave(ctx context.Context, w *wave) error {
 	own := p.own
 	p.Wave++
 	p.Nodes = w.nodes
+	own.cache = w.cache
 	var retried []string
 	for _, result := range w.results {
 		n := w.nodes[result.Node]
@@ -191,26 +191,21 @@ func (r *release) milestone() milestone {
 func (p *pushRunner) preload(ctx context.Context) (err error) {
 	own := p.own
 	var queued []*release
-	var awaited, manifests []string
+	var awaited []string
 	var late bool
 	for _, r := range p.parts {
 		if r.State == api.ReleaseQueued {
 			queued = append(queued, r.release)
-			for _, t := range r.Targets {
-				manifests = append(manifests, t.State.Modules[r.Module])
-			}
 		}
-		manifests = append(manifests, r.Manifest)
 		for _, s := range r.currentSteps() {
 			awaited = append(awaited, s.Node)
 			late = late || s.Late
 		}
 	}
-	if err := own.commits.load(ctx, own.tx, manifests...); err != nil {
-		return err
-	}
-	if err := p.preloadQueued(ctx, queued); err != nil {
-		return err
+	if len(queued) > 0 {
+		if own.facts, err = readMeshFacts(ctx, own.tx, targetsOf(queued...)); err != nil {
+			return err
+		}
 	}
 	if err := own.cache.load(ctx, own.tx, awaited); err != nil {
 		return err
@@ -221,27 +216,6 @@ func (p *pushRunner) preload(ctx context.Context) (err error) {
 	waiting, _, err := p.checkNodes(ctx, func(n *pushedNode) bool { return n.Whole })
 	p.order.wholeApplied = len(waiting) == 0
 	return err
-}
-
-// preloadQueued reads what the queued releases need to find their turn, and the nodes of those that can be planned at once.
-func (p *pushRunner) preloadQueued(ctx context.Context, queued []*release) (err error) {
-	if len(queued) == 0 {
-		return nil
-	}
-	own := p.own
-	if own.facts, err = readMeshFacts(ctx, own.tx, targetsOf(queued...)); err != nil {
-		return err
-	}
-	if p.ahead, err = releasesAheadOfPush(ctx, own.tx, own.ID); err != nil {
-		return err
-	}
-	var due []string
-	for _, r := range queued {
-		if len(p.ahead[r.Module]) == 0 && !p.order.awaitsProvider(p.order.active[r.Module]) {
-			due = append(due, r.Module)
-		}
-	}
-	return own.cache.loadModules(ctx, own.tx, due...)
 }
 
 // send sends the steps that have started, with the push's own changes that are due. It reports whether there were any.
@@ -256,15 +230,13 @@ func (p *pushRunner) send(ctx context.Context) (bool, error) {
 		}
 		out.addStarted(r)
 	}
-	var hashes map[string]string
 	if done {
-		var err error
-		if hashes, err = readPushedHashes(ctx, p.own.tx, sortedKeys(p.Nodes)); err != nil {
+		if err := p.own.cache.load(ctx, p.own.tx, sortedKeys(p.Nodes)); err != nil {
 			return false, err
 		}
 	}
-	for node, n := range p.Nodes {
-		p.addOwnChanges(out, n, done || (delivered && n.Whole), hashes[node])
+	for _, n := range p.Nodes {
+		p.addOwnChanges(out, n, done || (delivered && n.Whole))
 	}
 	if err := out.send(ctx); err != nil {
 		return false, err
@@ -276,7 +248,7 @@ func (p *pushRunner) send(ctx context.Context) (bool, error) {
 }
 
 // addOwnChanges adds a node's sections at the start, and the rest if the push completes the node now.
-func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool, pushedHash string) {
+func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool) {
 	if !n.Completed.IsZero() || p.own.CancelledBy != "" {
 		return
 	}
@@ -292,7 +264,8 @@ func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool,
 	}
 	n.Completed = p.own.now
 	entry.State = api.StepDone
-	if !n.Whole && entry.Generation > 0 && len(n.Retry) == 0 && pushedHash == n.Hash {
+	last := p.own.cache.nodes[entry.Node]
+	if !n.Whole && entry.Generation > 0 && len(n.Retry) == 0 && last != nil && last.Hash == n.Hash {
 		return
 	}
 	out.add(change{

@@ -91,13 +91,17 @@ func TestPushRollsBackAModuleWithManyReplicas(t *testing.T) {
 			l.assign("wiki", nodes...)
 		}
 		id := l.push(nodes...).Release
-		var targets int
-		l.check(l.Pool.QueryRow(t.Context(), `
-SELECT max(jsonb_array_length(progress->'packed'->'targets')) FROM mesh.releases WHERE push = $1`, id).Scan(&targets))
-		if targets != 1 {
-			t.Errorf("a release stores %d targets for equal replicas, want 1", targets)
+		wantStoredWith := func(column string, want int) {
+			var got int
+			l.check(l.Pool.QueryRow(t.Context(), `SELECT count(*) FROM mesh.releases WHERE (`+column+`)::text LIKE '%"resources"%'`).Scan(&got))
+			if got != want {
+				t.Errorf("%d releases have resources in %s, want %d", got, column, want)
+			}
 		}
+		wantStoredWith("convert_from(states, 'UTF8')", 2)
+		wantStoredWith("progress->'large'->'targets'", 0)
 		l.wantParts(l.runUntil(id, -1), want)
+		wantStoredWith("convert_from(states, 'UTF8')", 0)
 	}
 	push("1", "blog succeeded, wiki succeeded")
 	for _, plan := range reconciletest.Do(l.Mesh, api.DeliveryPlan, api.PlanIn{Nodes: nodes}).Nodes {
@@ -120,5 +124,35 @@ SELECT max(jsonb_array_length(progress->'packed'->'targets')) FROM mesh.releases
 	l.finish(l.start(api.ReleaseIn{Module: "wiki", Kind: api.ReleaseRollback, Batch: "100%"}), api.ReleaseSucceeded)
 	if got := l.running["m7"]["wiki/run"]; got != "1" {
 		t.Errorf("version of wiki after its rollback = %s, want 1", got)
+	}
+}
+
+// Each release numbers its own stored states, so the newer one must copy those that it inherits.
+func TestLargePushThatOverrulesAnotherReturnsToTheLastSuccess(t *testing.T) {
+	l := newLab(t)
+	l.perModule = true
+	var nodes []string
+	for i := range 18 {
+		nodes = append(nodes, fmt.Sprint("m", i))
+		l.addNode(nodes[i])
+	}
+	l.build("blog", "1")
+	l.assign("blog", nodes...)
+	l.serve(l.push(nodes...).Release, api.ReleaseSucceeded)
+
+	l.build("blog", "2")
+	soaking := l.firstPart(l.pushWith(api.PushIn{SoakSeconds: new(3600)}, nodes...)[0])
+	l.serveUntil("the first replica soaks", func() bool {
+		steps := l.current(soaking).Steps
+		return len(steps) > 0 && strings.Contains(steps[0].Message, "watching")
+	})
+
+	l.build("blog", "3")
+	l.broken = l.current(soaking).Steps[0].Node + " blog=3"
+	l.serve(l.firstPart(l.push(nodes...)), api.ReleaseRolledBack)
+	for _, node := range nodes {
+		if got := l.declared(node, "blog", "VERSION"); got != "1" {
+			t.Errorf("%s has version %q of blog, want 1", node, got)
+		}
 	}
 }

@@ -24,30 +24,15 @@ func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, i
 		return nil, err
 	}
 	scope := scopes[api.ReleasePreview.Action]
-	moves, err := delivery.ReadAddressMoves(ctx, c.Store)
-	if err != nil {
-		return nil, err
-	}
-	d, err := divide(ctx, c.Store, in, nodes, moves, c.Caller.Name)
+	d, err := divide(ctx, c.Store, in, nodes, c.Caller.Name)
 	if err != nil {
 		return nil, err
 	}
 	modules := slices.DeleteFunc(sortedKeys(d.parts), func(module string) bool { return !scope.Module(module) })
 	slices.SortStableFunc(modules, func(a, b string) int { return len(d.parts[a].Part.Providers) - len(d.parts[b].Part.Providers) })
-	cache := newNodeCache()
-	for node, n := range d.nodes {
-		if n.named {
-			cache.nodes[node] = &cachedNode{CompactPushed: n.Last}
-		}
-	}
-	if err := cache.loadModules(ctx, c.Store, modules...); err != nil {
-		return nil, err
-	}
+	cache := d.newCache()
 	facts, err := readMeshFacts(ctx, c.Store, sortedKeys(d.nodes))
 	if err != nil {
-		return nil, err
-	}
-	if err := facts.commits.load(ctx, c.Store, d.changedManifests()...); err != nil {
 		return nil, err
 	}
 	var plans []api.ReleasePlan

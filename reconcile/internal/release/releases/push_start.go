@@ -115,6 +115,7 @@ type wave struct {
 	nodes   map[string]*pushedNode
 	// leavesGrants is set if some changed grants are left to their consumers' unfinished releases.
 	leavesGrants bool
+	cache        *nodeCache // is current
 }
 
 func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, selected *parent.Selection, by string) (*wave, error) {
@@ -122,19 +123,15 @@ func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, sel
 	if err != nil {
 		return nil, err
 	}
-	moves, err := delivery.ReadAddressMoves(ctx, tx)
+	d, err := divide(ctx, tx, in, reviewed, by)
 	if err != nil {
 		return nil, err
 	}
-	d, err := divide(ctx, tx, in, reviewed, moves, by)
+	w := &wave{results: d.results, parts: d.parts, nodes: map[string]*pushedNode{}, cache: d.newCache()}
+	busy, err := s.makeWay(ctx, tx, w)
 	if err != nil {
 		return nil, err
 	}
-	busy, err := s.makeWay(ctx, tx, d.parts)
-	if err != nil {
-		return nil, err
-	}
-	w := &wave{results: d.results, parts: d.parts, nodes: map[string]*pushedNode{}}
 	for node, n := range d.nodes {
 		if !n.named {
 			continue
@@ -156,9 +153,9 @@ func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, sel
 	return w, nil
 }
 
-// makeWay ends the earlier releases of the given modules that only wait for whole nodes, so that a corrected push can interrupt a
+// makeWay ends the earlier releases of a wave's modules that only wait for whole nodes, so that a corrected push can interrupt a
 // health check. It returns the modules that have other unfinished releases.
-func (s *service) makeWay(ctx context.Context, tx pgx.Tx, parts map[string]*release) (busy map[string]bool, _ error) {
+func (s *service) makeWay(ctx context.Context, tx pgx.Tx, w *wave) (busy map[string]bool, _ error) {
 	unfinished, err := loadUnfinished(ctx, tx, `module <> $1`, "")
 	if err != nil {
 		return nil, err
@@ -166,9 +163,9 @@ func (s *service) makeWay(ctx context.Context, tx pgx.Tx, parts map[string]*rele
 	busy = map[string]bool{}
 	observers := map[int64][]string{} // by push
 	for _, r := range unfinished {
-		switch changes := parts[r.Module] != nil; {
+		switch changes := w.parts[r.Module] != nil; {
 		case changes && r.Rollback != nil && !r.Rollback.Applied: // the reviewed plan still has the version that it rejects
-			parts[r.Module].OverruledBy = r.By
+			w.parts[r.Module].OverruledBy = r.By
 		case !r.onlyObserves():
 			busy[r.Module] = true
 		case changes:
@@ -176,6 +173,7 @@ func (s *service) makeWay(ctx context.Context, tx pgx.Tx, parts map[string]*rele
 		}
 	}
 	for id, modules := range observers {
+		w.cache = newNodeCache() // that push may send something
 		if _, err := s.update(ctx, tx, id, func(r *runner) error { return r.push.stopObserving(ctx, modules) }); err != nil {
 			return nil, err
 		}

@@ -186,7 +186,7 @@ func (r *runner) begin(ctx context.Context) error {
 		r.Message = "waiting for a provider in the same push"
 		return nil
 	}
-	waits, err := r.mustWait(ctx)
+	waits, err := r.checkQueue(ctx, r.tx)
 	if err != nil {
 		return err
 	}
@@ -203,6 +203,7 @@ func (r *runner) begin(ctx context.Context) error {
 	if r.Failure, err = r.attempt(ctx, func(tx pgx.Tx) error { return r.plan(ctx, tx) }); err != nil {
 		return err
 	}
+	r.attachStates() // planning has decoded all targets, and a push may have thousands
 	return r.publishEvent(ctx, "release.started")
 }
 
@@ -251,6 +252,13 @@ func refusal(err error) string {
 
 // advanceSteps starts and checks steps that run together, and reports whether one of them is still running.
 func (r *runner) advanceSteps(ctx context.Context, steps []step) (waiting bool, err error) {
+	var names []string
+	for _, s := range steps {
+		names = append(names, s.Node)
+	}
+	if err := r.cache.load(ctx, r.tx, names); err != nil {
+		return false, err
+	}
 	for i := range steps {
 		if err := r.advanceStep(ctx, &steps[i]); err != nil {
 			return false, fmt.Errorf("release %d: %s: %w", r.ID, steps[i], err)

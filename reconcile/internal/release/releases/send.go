@@ -51,6 +51,7 @@ func (o *sendQueue) send(ctx context.Context) error {
 		}
 		var declarations [][]change
 		for _, node := range names {
+			delete(o.sender.cache.declarations, node)
 			declarations = append(declarations, o.byNode[node])
 		}
 		if err := o.sendDeclarations(ctx, declarations...); err != nil {
@@ -64,19 +65,13 @@ func (o *sendQueue) send(ctx context.Context) error {
 // only the cause fails.
 func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]change) error {
 	r := o.sender
-	known := map[string]delivery.Pushed{}
-	for _, changes := range declarations {
-		if last := r.cache.nodes[changes[0].step.Node]; last != nil {
-			known[changes[0].step.Node] = last.Expand()
-		}
-	}
 	var sent map[string]delivery.Pushed
 	refused, err := r.attempt(ctx, func(tx pgx.Tx) (err error) {
 		updates := make([]delivery.Update, len(declarations))
 		for i, changes := range declarations {
 			updates[i] = o.update(ctx, tx, changes)
 		}
-		sent, err = r.delivery.SendAll(withRoutePartners(ctx, declarations), r.ext, tx, updates, known)
+		sent, err = r.delivery.SendAll(withRoutePartners(ctx, declarations), r.ext, tx, updates, nil)
 		return err
 	})
 	if err != nil {
@@ -84,9 +79,6 @@ func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]chan
 	}
 	if refused == "" {
 		r.routes = routing.Observer{}
-		for node, last := range sent {
-			r.cache.put(node, last)
-		}
 		return noteSent(ctx, slices.Concat(declarations...), sent)
 	}
 	if len(declarations) == 1 {
@@ -124,7 +116,7 @@ func separate(changes []change) (groups [][]change) {
 
 func (o *sendQueue) update(ctx context.Context, tx pgx.Tx, changes []change) delivery.Update {
 	r, node := o.sender, changes[0].step.Node
-	update := delivery.Update{Node: node, By: r.By, Order: r.Targets[node].State, Release: r.ID, Push: r.isOlderPush()}
+	update := delivery.Update{Node: node, By: r.By, Order: r.Targets[node].state(), Release: r.ID, Push: r.isOlderPush()}
 	for _, c := range changes {
 		update.Retry = append(update.Retry, c.retry...)
 	}
@@ -138,7 +130,7 @@ func (o *sendQueue) update(ctx context.Context, tx pgx.Tx, changes []change) del
 		var conflicts []api.Blocked
 		for _, c := range changes {
 			if c.step.Install && !c.step.Whole {
-				conflicts = append(conflicts, findConflicts(next, c.step.Module)...)
+				conflicts = append(conflicts, findConflicts(last.State, next, c.step.Module)...)
 			}
 		}
 		return next, blockedError(conflicts)
@@ -152,7 +144,7 @@ func applyChanges(state splice.State, changes []change) splice.State {
 	for ; len(changes) > 0 && changes[0].onlyUpdates(state); changes = changes[1:] {
 		s := changes[0].step
 		t := changes[0].owner.Targets[s.Node]
-		updates[s.Module] = t.State
+		updates[s.Module] = t.state()
 		state = t.withRegistry(state)
 	}
 	if len(updates) > 0 {
@@ -173,7 +165,7 @@ func (c change) onlyUpdates(state splice.State) bool {
 	s := c.step
 	t := c.owner.Targets[s.Node]
 	isPlain := s.Kind == api.StepReplica && s.Install && !s.Generations && len(s.Grants) == 0
-	return isPlain && t.updates(s.Module) && state.Has(s.Module) && t.State.Has(s.Module)
+	return isPlain && t.updates(s.Module) && state.Has(s.Module) && t.state().Has(s.Module)
 }
 
 func noteSent(ctx context.Context, changes []change, sent map[string]delivery.Pushed) error {
@@ -182,6 +174,11 @@ func noteSent(ctx context.Context, changes []change, sent map[string]delivery.Pu
 		s.Generation = sent[s.Node].Generation
 		s.Deadline = r.now.Add(r.timeout(*s))
 		s.justSent = true
+		s.NoGuests = len(r.guests(*s)) == 0
+		r.Targets[s.Node].State.free()
+		if node := r.cache.nodes[s.Node]; node != nil {
+			node.NotePush(sent[s.Node].Declaration, s.Module)
+		}
 		if r.Kind == api.ReleaseScale && s.Module == r.Module {
 			if err := delivery.WidenRejection(ctx, r.tx, s.Module, s.Node); err != nil {
 				return err

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -32,7 +33,7 @@ func (r *runner) chooseSoak(ctx context.Context, q extension.Queryer) (soakRule,
 	if !r.provesVersion() || first == nil {
 		return soakRule{}, nil
 	}
-	state := r.Targets[first.Node].State
+	state := r.Targets[first.Node].state()
 	manifests, err := inventory.Documents(ctx, q, []string{state.Modules[r.Module]})
 	if err != nil {
 		return soakRule{}, err
@@ -72,12 +73,12 @@ func validateSoak(seconds *int) error {
 // so the order stays if it has a mount: its work must not move between the replicas' files.
 func (p *planner) preferBusy(module string, nodes []string) {
 	migratesFiles := func(r schema.Resource) bool { return r.When == schema.WhenRelease && len(r.Mounts) > 0 }
-	if len(nodes) < 2 || slices.ContainsFunc(p.Targets[nodes[0]].State.ResourcesOf(module), migratesFiles) {
+	if len(nodes) < 2 || slices.ContainsFunc(p.Targets[nodes[0]].state().ResourcesOf(module), migratesFiles) {
 		return
 	}
 	requests := make([]int64, len(nodes))
 	for i, node := range nodes {
-		requests[i] = p.cache.nodes[node].errorRate(module).Recent.Requests
+		requests[i] = p.cache.nodes[node].ErrorRate(module).Recent.Requests
 	}
 	most := slices.Max(requests)
 	i := slices.IndexFunc(requests, func(count int64) bool { return 2*count >= most })
@@ -108,7 +109,7 @@ func (r *runner) awaitReport(ctx context.Context, t *reportTimer, duration time.
 }
 
 // confirmReplica ends the step of a replica that has applied the version, or starts its soak.
-func (r *runner) confirmReplica(ctx context.Context, s *step, last *cachedNode) error {
+func (r *runner) confirmReplica(ctx context.Context, s *step, last *replicas.Node) error {
 	if err := r.cache.loadTrouble(ctx, r.tx, []string{s.Node}); err != nil {
 		return err
 	}
@@ -125,7 +126,7 @@ func (r *runner) confirmReplica(ctx context.Context, s *step, last *cachedNode) 
 }
 
 // advanceSoak watches the first replica, and ends its step once it has stayed ready for long enough.
-func (r *runner) advanceSoak(ctx context.Context, s *step, last *cachedNode) error {
+func (r *runner) advanceSoak(ctx context.Context, s *step, last *replicas.Node) error {
 	if err := r.cache.loadTrouble(ctx, r.tx, []string{s.Node}); err != nil {
 		return err
 	}
@@ -133,7 +134,7 @@ func (r *runner) advanceSoak(ctx context.Context, s *step, last *cachedNode) err
 	if err != nil {
 		return err
 	}
-	rate := last.errorRate(s.Module)
+	rate := last.ErrorRate(s.Module)
 	countsRequests := rate.Generation >= s.Generation
 	ready := r.judgeReplica(s, ended)
 	switch {

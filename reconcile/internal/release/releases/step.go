@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -23,17 +24,9 @@ const (
 	unconfirmedTimeout = 20 * time.Second
 )
 
-// advanceStep starts a pending step, and checks whether a running one has ended.
+// advanceStep starts a pending step, and checks whether a running one has ended. Its node must be in the cache.
 func (r *runner) advanceStep(ctx context.Context, s *step) (err error) {
-	if s.open() {
-		skipped, err := r.skipIfDeparted(ctx, s)
-		if err != nil {
-			return err
-		}
-		if skipped {
-			return nil
-		}
-	}
+	r.skipIfDeparted(s)
 	if s.State == api.StepPending {
 		obstacle, err := r.findObstacle(ctx, s)
 		if err != nil {
@@ -82,7 +75,7 @@ func (r *runner) advanceJob(ctx context.Context, tx pgx.Tx, s *step) (err error)
 		run, err = jobs.Get(ctx, tx, s.Run)
 	} else {
 		run, err = jobs.Start(ctx, r.ext, tx, jobs.Request{
-			Job: s.Job, Node: s.Node, Resources: r.Targets[s.Node].State.Resources,
+			Job: s.Job, Node: s.Node, Resources: r.Targets[s.Node].state().Resources,
 			Trigger: api.TriggerRelease, By: r.By, WakeKind: workKind, WakeKey: r.key(),
 		})
 	}
@@ -105,7 +98,7 @@ func (r *runner) advanceJob(ctx context.Context, tx pgx.Tx, s *step) (err error)
 func (r *release) retriedModules(s step) []string {
 	switch {
 	case r.Retry && s.Kind == api.StepPush:
-		return sortedKeys(r.Targets[s.Node].State.Modules)
+		return sortedKeys(r.Targets[s.Node].state().Modules)
 	case (r.Retry || r.StopsOrStarts || r.WithData) && s.Kind == api.StepReplica:
 		return []string{s.Module}
 	}
@@ -124,7 +117,7 @@ func (r *runner) noteReplaced(ctx context.Context, tx pgx.Tx, s *step, last deli
 			return err
 		}
 	}
-	s.Before = splice.State{}.WithModule(running, s.Module).WithGrants(last.State, s.Grants)
+	s.Before = stateOf(splice.State{}.WithModule(running, s.Module).WithGrants(last.State, s.Grants))
 	return nil
 }
 
@@ -134,7 +127,7 @@ func (r *release) timeout(s step) time.Duration {
 		return unconfirmedTimeout + r.guestShutdownTime(s)
 	}
 	timeout := stepTimeout
-	for _, resource := range r.Targets[s.Node].State.Resources {
+	for _, resource := range r.Targets[s.Node].state().Resources {
 		if schema.ModuleOf(resource.ID) == s.Module { // containers stop one after another
 			timeout += time.Duration(resource.StopTimeout) * time.Second
 		}
@@ -150,9 +143,12 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	if err != nil {
 		return err
 	}
-	newest := last.State.Outline.Generation
-	if s.Kind == api.StepReplica && newest != s.Generation && !splice.SameModule(last.State.Select(s.Module), r.Targets[s.Node].State, s.Module) {
-		s.State, s.Message = api.StepFailed, fmt.Sprintf("generation %d replaced it", newest)
+	replaced, err := r.wasReplaced(ctx, *s, last)
+	if err != nil {
+		return err
+	}
+	if replaced {
+		s.State, s.Message = api.StepFailed, fmt.Sprintf("generation %d replaced it", last.Generation)
 		if r.Part.Whole {
 			s.State = api.StepDeferred
 		}
@@ -169,7 +165,7 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	}
 	waiting := false
 	for _, module := range r.awaitedModules(*s) {
-		outcome, cause := last.outcome(module, s.Generation)
+		outcome, cause := last.Outcome(module, s.Generation)
 		if api.ApplyFailed(outcome) {
 			s.State, s.Message, s.Fault = api.StepFailed, cmp.Or(cause, outcome), last.Report.ModuleFault(module)
 			return nil
@@ -182,7 +178,7 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	}
 	switch {
 	case !waiting:
-		r.addHostWarnings(*s, last.CompactPushed)
+		r.addHostWarnings(*s, last.Report)
 		if s.Kind == api.StepReplica && r.provesVersion() && !s.Whole {
 			return r.confirmReplica(ctx, s, last)
 		}
@@ -200,13 +196,27 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	return nil
 }
 
+// wasReplaced reports whether a later push has given a step's replica another version.
+func (r *runner) wasReplaced(ctx context.Context, s step, last *replicas.Node) (bool, error) {
+	changed, declared := last.ChangedIn[s.Module]
+	if s.Kind != api.StepReplica || last.Generation == s.Generation || (declared && changed <= s.Generation) {
+		return false, nil
+	}
+	if err := r.cache.loadDeclarations(ctx, r.tx, []string{s.Node}); err != nil { // it may only have got a grant
+		return false, err
+	}
+	return !splice.SameModule(r.cache.declarations[s.Node].State.Select(s.Module), r.Targets[s.Node].state(), s.Module), nil
+}
+
 // addHostWarnings notes what a node has reported about a replica that it has applied.
-func (r *release) addHostWarnings(s step, last delivery.CompactPushed) {
+func (r *release) addHostWarnings(s step, report schema.Report) {
 	if s.Kind != api.StepReplica || s.Module != r.Module {
 		return
 	}
-	r.Warnings = append(r.Warnings, last.Select(s.Module).CloudInitWarnings(s.Module)...)
-	if warning := last.Report.ModuleWarning(s.Module); warning != "" {
+	applied := delivery.Pushed{State: splice.Empty(s.Node), Report: report}
+	applied.Resources = r.guests(s)
+	r.Warnings = append(r.Warnings, applied.CloudInitWarnings(s.Module)...)
+	if warning := report.ModuleWarning(s.Module); warning != "" {
 		r.Warnings = append(r.Warnings, s.Node+": "+warning)
 	}
 }

@@ -29,7 +29,7 @@ func IsOutdated(ctx context.Context, q extension.Queryer, id int64, manifest str
 	if err != nil {
 		return false, err
 	}
-	return !splice.SameModule(desired, r.Targets[node].State, r.Module), nil
+	return !splice.SameModule(desired, r.Targets[node].state(), r.Module), nil
 }
 
 // endPredecessor ends the only release that r waits for, if r has a newer version and the other waits for a health check or a soak.
@@ -59,9 +59,6 @@ func (r *runner) endPredecessor(ctx context.Context) (bool, error) {
 	if reported { // the handover would restore a replica that may have passed its health check
 		return false, nil
 	}
-	if r.push != nil {
-		delete(r.push.ahead, r.Module)
-	}
 	return true, r.newRunner(stored).handOver(ctx, r.release)
 }
 
@@ -75,7 +72,7 @@ func (p *pass) hasUnreadOutcome(ctx context.Context, r *release) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if outcome, _ := node.outcome(s.Module, s.Generation); outcome != "" {
+		if outcome, _ := node.Outcome(s.Module, s.Generation); outcome != "" {
 			return true, nil
 		}
 	}
@@ -101,7 +98,7 @@ func (r *release) yieldsTo(later *release) bool {
 		if !next.changes(r.Module) {
 			return false
 		}
-		differs = differs || !splice.SameModule(r.Targets[s.Node].State, next.State, r.Module)
+		differs = differs || !splice.SameModule(r.Targets[s.Node].state(), next.state(), r.Module)
 	}
 	return differs
 }
@@ -119,6 +116,7 @@ func (r *runner) handOver(ctx context.Context, successor *release) error {
 	for _, s := range undo {
 		if serves(s) || (s.Module != r.Module && slices.ContainsFunc(undo, serves)) {
 			s.Undoes = r.contentToUndo(s)
+			s.Before = stateOf(s.before()) // its line is one of r's
 			successor.Inherited = append(successor.Inherited, s)
 			continue
 		}
@@ -145,7 +143,7 @@ func (r *release) contentToUndo(s step) string {
 	if s.Undoes != "" {
 		return s.Undoes
 	}
-	return r.Targets[s.Node].State.Content(s.Module)
+	return r.Targets[s.Node].state().Content(s.Module)
 }
 
 // undoSteps returns the steps that return to the last version that has succeeded: those for the release's own changes, and those
@@ -171,8 +169,8 @@ func (r *release) lastSucceeded(deployed versions) {
 	for _, s := range r.Inherited {
 		switch {
 		case s.Module != r.Module:
-		case s.Before.Has(r.Module):
-			deployed[s.Node] = s.Before.Version(r.Module)
+		case s.before().Has(r.Module):
+			deployed[s.Node] = s.before().Version(r.Module)
 		default:
 			delete(deployed, s.Node)
 		}
