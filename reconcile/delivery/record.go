@@ -39,7 +39,7 @@ func RecordWith(ctx context.Context, tx pgx.Tx, signed schema.Declaration, assig
 	if err != nil {
 		return err
 	}
-	return record.store(ctx, tx, signed, pushedBy, 0)
+	return record.store(ctx, tx, signed, Update{By: pushedBy})
 }
 
 // pushRecord is a declaration, encoded for mesh.declarations.
@@ -67,17 +67,17 @@ func newPushRecord(signed schema.Declaration, assignments []api.Assignment) (*pu
 
 // store makes r the node's latest push. Its writes are queued, so a push to many nodes needs few round trips.
 // signed is the declaration in r.
-func (r *pushRecord) store(ctx context.Context, tx pgx.Tx, signed schema.Declaration, pushedBy string, release int64) error {
+func (r *pushRecord) store(ctx context.Context, tx pgx.Tx, signed schema.Declaration, update Update) error {
 	err := work.QueueExec(ctx, tx, "store signed declaration for node "+r.node, `
 WITH latest AS (
   UPDATE mesh.node_state SET pushed = $3, pushed_hash = $4, pushed_at = mesh.mesh_now(), pushed_by = $6 WHERE node = $1)
 INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by, assignments, wanted, release)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0))`,
-		r.node, signed.Epoch, r.generation, r.hash, r.body, pushedBy, r.assignments, r.assignmentsHash, release)
+		r.node, signed.Epoch, r.generation, r.hash, r.body, update.By, r.assignments, r.assignmentsHash, update.Release)
 	if err != nil {
 		return err
 	}
-	if err := inventory.RecordRoutes(ctx, tx, signed); err != nil {
+	if err := inventory.RecordRoutesOfPartners(ctx, tx, signed, update.Partners); err != nil {
 		return err
 	}
 	return secrets.RecordPush(ctx, tx, signed)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -49,6 +50,8 @@ type Update struct {
 	// Release is the ID of the release that makes the change. Push is set if the changed modules have no releases of their own.
 	Release int64
 	Push    bool
+	// Partners lists the modules between which the same push passes host names.
+	Partners hostnames.Partners
 }
 
 // Send edits and pushes a node's last pushed state under the node's lock, so that concurrent updates lose nothing.
@@ -131,7 +134,7 @@ func (d *Delivery) signAndDeliver(ctx context.Context, c *extension.Context, tx 
 		if r == nil {
 			continue
 		}
-		if err := r.store(ctx, tx, states[i].Declaration, update.By, update.Release); err != nil {
+		if err := r.store(ctx, tx, states[i].Declaration, update); err != nil {
 			return nil, err
 		}
 		err := c.Events.Publish(ctx, tx, extension.Event{

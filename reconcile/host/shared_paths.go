@@ -76,7 +76,7 @@ func (u *moduleUpdate) shareKeptPaths(ctx context.Context, worker *fileHandover)
 func (s *pathSharing) share(ctx context.Context, volume string) error {
 	t := s.worker
 	container, kept, ok := written.ParseVolumeName(volume)
-	if !ok || written.CheckKeepable(kept) != nil {
+	if isKeepable := ok && written.CheckKeepable(kept) == nil; !isKeepable {
 		return nil
 	}
 	owner := s.update.module + "/" + container

@@ -12,9 +12,8 @@ import (
 
 // checkPushedClaim is [compose.Mesh.CheckRouteClaim] for a route that is being sent. It ignores the claim of a partner in the same
 // push, unless that has the route on a node that its release does not change.
-func checkPushedClaim(ctx context.Context, q Queryer, mesh compose.Mesh, claim compose.RouteClaim) (*api.Blocked, error) {
+func checkPushedClaim(ctx context.Context, q Queryer, mesh compose.Mesh, claim compose.RouteClaim, partners map[string][]string) (*api.Blocked, error) {
 	taken := mesh.CheckRouteClaim(claim, nil)
-	partners := hostnames.PartnersOf(ctx, claim.Module)
 	if taken == nil || len(partners) == 0 {
 		return taken, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
 	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -34,6 +35,11 @@ type declaredRoute struct {
 //
 // A stopped module keeps the routes that it had, and takes them along to another node.
 func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) error {
+	return RecordRoutesOfPartners(ctx, tx, pushed, nil)
+}
+
+// RecordRoutesOfPartners is like [RecordRoutes], but lets a module take a host name from its partner in the same push.
+func RecordRoutesOfPartners(ctx context.Context, tx pgx.Tx, pushed schema.Declaration, partners hostnames.Partners) error {
 	routes, seen := []declaredRoute{}, map[compose.RouteClaim]bool{}
 	for _, resource := range pushed.Resources {
 		for _, route := range resource.Routes {
@@ -49,6 +55,9 @@ func RecordRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration) err
 		return err
 	}
 	if !unchanged {
+		if err := claimNewRoutes(ctx, tx, pushed.Node, routes, partners); err != nil {
+			return err
+		}
 		if err := replaceRoutes(ctx, tx, pushed, routes, idle); err != nil {
 			return err
 		}
@@ -88,9 +97,6 @@ func servesExactly(ctx context.Context, tx pgx.Tx, node string, routes []declare
 
 // replaceRoutes stores a node's declared routes, and marks the others as dropped unless their module is stopped.
 func replaceRoutes(ctx context.Context, tx pgx.Tx, pushed schema.Declaration, routes []declaredRoute, idle []string) error {
-	if err := claimNewRoutes(ctx, tx, pushed.Node, routes); err != nil {
-		return err
-	}
 	return work.QueueExec(ctx, tx, "store the routes of node "+pushed.Node, declaredRoutesSQL+`,
 removed AS (
   UPDATE mesh.routes SET removed_in = $3
@@ -135,7 +141,7 @@ func modulesWithoutContainers(d schema.Declaration) []string {
 
 // claimNewRoutes locks the host names of the routes that no node has yet, checks that they are available, and stores the
 // default ones.
-func claimNewRoutes(ctx context.Context, tx pgx.Tx, node string, routes []declaredRoute) error {
+func claimNewRoutes(ctx context.Context, tx pgx.Tx, node string, routes []declaredRoute, partners hostnames.Partners) error {
 	if len(routes) == 0 {
 		return nil
 	}
@@ -153,7 +159,7 @@ WHERE NOT EXISTS (SELECT FROM mesh.routes r WHERE (r.module, r.host, r.path) = (
 		return err
 	}
 	for _, route := range routes {
-		taken, err := checkPushedClaim(ctx, tx, mesh, route.RouteClaim)
+		taken, err := checkPushedClaim(ctx, tx, mesh, route.RouteClaim, partners[route.Module])
 		if err != nil {
 			return err
 		}

@@ -32,12 +32,13 @@ var unavoidableNames = map[string]string{
 		catalogue/source.Client.Descendants catalogue/source.Client.MergeInto
 		reconcile/host/engine.Container.Program reconcile/host/engine.Container.StopTimeout reconcile/host/engine.Engine.StopWithin
 		reconcile/host/join.Joined.CheckServerPorts`,
+	"the installer records declarations too, and has no ports":                   `reconcile/inventory.RecordRoutesOfPartners`,
 	"the work queue owns the table, and is below the extensions and their ports": `reconcile/work.LastErrors`,
 	"package releases carries out the pushes of delivery, through its released types and on its tables": `
 		reconcile/delivery.Delivery.ReadSelected reconcile/delivery.Reviewed.Missed reconcile/delivery.Reviewed.ModulesHash
 		reconcile/delivery.ReadAddressMoves reconcile/delivery.AddressMove reconcile/delivery.AddressMove.Consumers
 		reconcile/delivery.AddressMove.InvolvedNodes reconcile/delivery.AddressMove.Nodes reconcile/delivery.AddressMove.Provider
-		reconcile/delivery.ReadTrouble reconcile/delivery.RequestReports`,
+		reconcile/delivery.Update.Partners reconcile/delivery.ReadTrouble reconcile/delivery.RequestReports`,
 }
 
 // Every exported name of a public package must keep working once it is released.

@@ -4,11 +4,10 @@
 //
 //   - A taker's desired state ignores the claims that no assignment of the holder has any more ([WithoutDropped]).
 //   - A push holds the taker back unless it takes the route from all of the holder's nodes. Otherwise the two become partners.
-//   - Only a partner's release may record a route that conflicts with its partner's ([WithPartners]). A deploy never does.
+//   - Only a partner's release may record a route that conflicts with its partner's ([Partners]). A deploy never does.
 package hostnames
 
 import (
-	"context"
 	"maps"
 	"slices"
 
@@ -96,16 +95,3 @@ func FindHandovers(mesh compose.Mesh, resources []schema.Resource) []Handover {
 // Partners maps a module that is being sent to the modules that succeed or fail with it, and those to the nodes on which their
 // unfinished releases change them.
 type Partners map[string]map[string][]string
-
-type partnersKey struct{}
-
-// WithPartners returns a context in which to send the declarations of a push.
-func WithPartners(ctx context.Context, p Partners) context.Context {
-	return context.WithValue(ctx, partnersKey{}, p)
-}
-
-// PartnersOf returns nil outside a push.
-func PartnersOf(ctx context.Context, module string) map[string][]string {
-	p, _ := ctx.Value(partnersKey{}).(Partners)
-	return p[module]
-}

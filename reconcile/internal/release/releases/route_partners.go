@@ -1,13 +1,9 @@
 package releases
 
-import (
-	"context"
+import "github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
 
-	"github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
-)
-
-// withRoutePartners lets the releases that own the changes take host names from their partners, or back from them.
-func withRoutePartners(ctx context.Context, declarations [][]change) context.Context {
+// findRoutePartners lets the releases that own the changes take host names from their partners, or back from them.
+func findRoutePartners(declarations [][]change) hostnames.Partners {
 	partners := hostnames.Partners{}
 	nodesOf := map[string][]string{}
 	for _, changes := range declarations {
@@ -25,7 +21,7 @@ func withRoutePartners(ctx context.Context, declarations [][]change) context.Con
 			}
 		}
 	}
-	return hostnames.WithPartners(ctx, partners)
+	return partners
 }
 
 // changedNodes returns the nodes on which a module's unfinished release changes it. The result is not nil.

@@ -115,9 +115,9 @@ func TestRenamedModuleTakesItsHostNameAlong(t *testing.T) {
 func TestPartnerCannotTakeAHostNameThatStaysOnAnotherNode(t *testing.T) {
 	l := newRoutedLab(t, "n3")
 	send := func(holderNodes ...string) error {
-		ctx := hostnames.WithPartners(t.Context(), hostnames.Partners{"new": {"old": holderNodes}})
+		partners := hostnames.Partners{"new": {"old": holderNodes}}
 		d := schema.Declaration{Node: "n3", Resources: []schema.Resource{{ID: "new/run", Routes: []schema.Route{{Host: movingHost}}}}}
-		return l.Pool.Tx(ctx, func(tx pgx.Tx) error { return inventory.RecordRoutes(ctx, tx, d) })
+		return l.Pool.Tx(t.Context(), func(tx pgx.Tx) error { return inventory.RecordRoutesOfPartners(t.Context(), tx, d, partners) })
 	}
 	if err := send("n1"); err == nil || !strings.Contains(err.Error(), "belongs to old") {
 		t.Errorf("error without n2 = %v, want the name to belong to old", err)

@@ -68,10 +68,12 @@ func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]chan
 	var sent map[string]delivery.Pushed
 	refused, err := r.attempt(ctx, func(tx pgx.Tx) (err error) {
 		updates := make([]delivery.Update, len(declarations))
+		partners := findRoutePartners(declarations)
 		for i, changes := range declarations {
 			updates[i] = o.update(ctx, tx, changes)
+			updates[i].Partners = partners
 		}
-		sent, err = r.delivery.SendAll(withRoutePartners(ctx, declarations), r.ext, tx, updates, nil)
+		sent, err = r.delivery.SendAll(ctx, r.ext, tx, updates, nil)
 		return err
 	})
 	if err != nil {
