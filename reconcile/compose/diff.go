@@ -71,7 +71,7 @@ func diffResource(old, updated *schema.Resource, before, after *schema.Declarati
 	case updated.Type != old.Type, updated.Type == schema.TypeContainer && change.Interrupts:
 		change.Action = actionRecreate
 	case isContainerOrService(*updated) && !change.Interrupts:
-		if causes := restartCauses(*old, *updated, before, after); len(causes) > 0 {
+		if causes := restartCauses(old, updated, before, after); len(causes) > 0 {
 			change.Action, change.Interrupts = actionRestart, true
 			detail = append(detail, strings.Join(causes, ", ")+" changed")
 		}

@@ -34,7 +34,7 @@ func containsPath(directory, filePath string) bool {
 }
 
 // isRestartedByChangeTo reports whether the host restarts containerOrService when changedResource changes.
-func isRestartedByChangeTo(containerOrService, changedResource schema.Resource) bool {
+func isRestartedByChangeTo(containerOrService, changedResource *schema.Resource) bool {
 	switch {
 	case slices.Contains(containerOrService.RestartOn, changedResource.ID):
 		return true
@@ -51,13 +51,14 @@ func isRestartedByChangeTo(containerOrService, changedResource schema.Resource) 
 
 // restartCauses returns the IDs of the changed resources, such as files, that make the host restart a
 // container or service.
-func restartCauses(previous, updated schema.Resource, before, after *schema.Declaration) []string {
-	triggers := func(program schema.Resource, d *schema.Declaration) map[string]schema.Resource {
+func restartCauses(previous, updated *schema.Resource, before, after *schema.Declaration) []string {
+	triggers := func(program *schema.Resource, d *schema.Declaration) map[string]schema.Resource {
 		found := map[string]schema.Resource{}
-		for _, other := range d.Resources {
-			if !isRestartedByChangeTo(program, other) {
+		for i := range d.Resources { // copying each would be most of a plan's work
+			if !isRestartedByChangeTo(program, &d.Resources[i]) {
 				continue
 			}
+			other := d.Resources[i]
 			other.After, other.Health, other.RestartOn, other.Source = nil, nil, nil, ""
 			if program.Type == schema.TypeContainer {
 				other.Mode, other.Owner = "", "" // ignore mode and owner: only a content change restarts a container

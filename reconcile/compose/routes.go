@@ -218,8 +218,11 @@ func StopFirstWarnings(before, after *schema.Declaration) []api.PlanWarning {
 	}
 	var warnings []api.PlanWarning
 	for _, resource := range after.Resources {
+		if len(resource.Routes) == 0 || !replaced[resource.ID] || hasCopies[copies.First(resource)] {
+			continue
+		}
 		old := slices.IndexFunc(before.Resources, func(r schema.Resource) bool { return r.ID == resource.ID })
-		if old < 0 || len(resource.Routes) == 0 || !replaced[resource.ID] || hasCopies[copies.First(resource)] {
+		if old < 0 {
 			continue
 		}
 		if reason := cmp.Or(stopFirstReason(resource), stopFirstReason(before.Resources[old])); reason != "" {
