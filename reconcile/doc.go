@@ -25,24 +25,19 @@
 //
 // # Packages by subject
 //
-// Most packages explain their design in their package comment.
+// Most packages explain their design in their package comment. Each group below internal lists its own packages.
 //
 //   - API: api, apiclient, command, internal/apidoc
 //   - Framework, work queue, transactions: extension, work, internal/parent, internal/ports
-//   - Nodes, joining, secrets, mesh.json: inventory, internal/machines/cloudjoin, secrets, state, internal/release/refplan
+//   - Nodes, joining, secrets, mesh.json: inventory, secrets, state, internal/machines
 //   - Scheduling, healing: placement, capacity
 //   - Build queue, platforms: builds
-//   - Declarations, databases, pushes: compose, delivery, rollout, internal/release/releases, internal/release/splice, internal/release/removal
-//   - Deploys, launches, removals, drains, restarts: internal/release/operations
-//   - Commands, jobs, streams: dispatch, internal/release/jobs, internal/network/streams
-//   - Sandboxes, bare metal: internal/machines/sandboxes, internal/machines/baremetal
-//   - Routes, certificates: internal/network/routing, internal/network/dns01
-//   - Environments: internal/release/environments, internal/release/isolation
-//   - Observation: internal/observe/dashboard, internal/observe/status, internal/observe/monitoring, nodes, fleet, events
-//   - Access, audit: iam, internal/access/signin, internal/access/exposure, internal/access/loadedplugins, tenancy, quorum, audit, auditsinks
-//   - High availability: internal/machines/controlplane, internal/network/endpoints
+//   - Declarations, pushes, deploys, jobs, environments: compose, delivery, rollout, internal/release
+//   - Commands, streams, routes, certificates: dispatch, internal/network
+//   - Observation: nodes, fleet, events, internal/observe
+//   - Access, audit: iam, tenancy, quorum, audit, auditsinks, internal/access
 //   - Storage upkeep: registries, retention, history
-//   - Backups: backup (the mesh), internal/data/appbackup (modules' data), internal/data/moduledata (holds, generations)
-//   - Node agent: host and its services, systemd, succession, commands, streams, internal/appdata, internal/mig
+//   - Backups: backup (the mesh), internal/data (modules' data)
+//   - Node agent: host and its services, systemd, succession, commands, streams
 //   - Test support: reconciletest, simulator
 package reconcile
