@@ -474,7 +474,7 @@ func (e *Engine) PruneImages(ctx context.Context, registry string, keepReference
 
 // Tail returns the last lines of a container's log, at most 4 KiB.
 func (e *Engine) Tail(ctx context.Context, id string, lines int) string {
-	logs, err := e.cli.ContainerLogs(ctx, id, client.ContainerLogsOptions{
+	logs, err := e.openLog(ctx, id, client.ContainerLogsOptions{
 		ShowStdout: true, ShowStderr: true, Tail: strconv.Itoa(lines),
 	})
 	if err != nil {

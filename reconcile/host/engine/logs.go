@@ -69,12 +69,16 @@ func (e *Engine) readLog(ctx context.Context, id string, since time.Time, option
 
 func (e *Engine) assembleLog(ctx context.Context, id string, options client.ContainerLogsOptions, stdout, stderr *lineAssembler) error {
 	options.ShowStdout, options.ShowStderr, options.Timestamps = true, true, true
-	logs, err := e.cli.ContainerLogs(ctx, id, options)
+	logs, err := e.openLog(ctx, id, options)
 	if err != nil {
 		return wrapEngineError("read the log of container", id, err)
 	}
 	defer logs.Close()
 	return wrapEngineError("read the log of container", id, copyLog(stdout, stderr, logs))
+}
+
+func (e *Engine) openLog(ctx context.Context, id string, options client.ContainerLogsOptions) (io.ReadCloser, error) {
+	return engineread.Log(ctx, func() (io.ReadCloser, error) { return e.cli.ContainerLogs(ctx, id, options) })
 }
 
 // copyLog copies a container's log stream, with one Write per frame of Docker's multiplexed format. A
