@@ -44,7 +44,8 @@ func (s *service) PlanModules(ctx context.Context, c *extension.MethodContext, i
 			r.Warnings = append(r.Warnings, "all replicas change at once, because the control plane's connection to "+d.rewired+" may change")
 		}
 		if len(r.Part.Partners) > 0 && !scope.Limited {
-			r.Warnings = append(r.Warnings, "it succeeds or fails together with "+strings.Join(r.Part.Partners, ", ")+", because an address, host name, port, path or claim changes for both")
+			r.Warnings = append(r.Warnings, "it succeeds or fails together with "+strings.Join(r.Part.Partners, ", ")+
+				", because an address, host name, port, path or claim changes for both; requests to that can fail until the new version is healthy")
 		}
 		plan, err := s.previewPart(ctx, c.Store, r, cache, facts)
 		if refused := refusal(err); refused != "" {

@@ -68,6 +68,13 @@ func TestHostNamePassesToAnotherNodeInOnePush(t *testing.T) {
 	if _, err := api.ReleaseStart.Do(t.Context(), l.Mesh, api.ReleaseIn{Module: "new"}); err == nil || !strings.Contains(err.Error(), "belongs to old") {
 		t.Errorf("error of deploying the taker alone = %v, want the name to belong to old", err)
 	}
+	var warnings []api.PlanWarning
+	for _, module := range reconciletest.Do(l.Mesh, api.DeliveryPlan, api.PlanIn{Nodes: nodeNames, Modules: true}).Modules {
+		warnings = append(warnings, module.Warnings...)
+	}
+	if !slices.ContainsFunc(warnings, func(w api.PlanWarning) bool { return strings.Contains(w.Message, "requests to that can fail") }) {
+		t.Errorf("warnings = %+v, want one of failing requests", warnings)
+	}
 	pushes := l.pushWith(api.PushIn{Wave: "1"}, nodeNames...)
 	l.wantParts(l.runUntil(pushes[0].Release, -1), "new succeeded, old succeeded")
 	l.wantRoutes("new@n3")
