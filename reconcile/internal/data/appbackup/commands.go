@@ -181,24 +181,35 @@ func hasCapability(ctx context.Context, q extension.Queryer, node, capability st
 	return has, nil
 }
 
+// commandStatus is what a node has done with a command so far.
+type commandStatus struct {
+	state, message string
+	ended          bool
+	result         []byte
+}
+
+// readCommand returns [pgx.ErrNoRows] if the command's node was removed.
+func readCommand(ctx context.Context, q extension.Queryer, id string) (c commandStatus, _ error) {
+	err := q.QueryRow(ctx, `SELECT state, ended_at IS NOT NULL, message, result FROM mesh.commands WHERE id = $1`, id).
+		Scan(&c.state, &c.ended, &c.message, &c.result)
+	return c, err
+}
+
 // checkCommand marks a step as done once its command has succeeded, and then returns the result.
 func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) (result []byte, _ error) {
-	var state, message string
-	var ended bool
-	err := tx.QueryRow(ctx, `SELECT state, ended_at IS NOT NULL, message, result FROM mesh.commands WHERE id = $1`, s.Command).
-		Scan(&state, &ended, &message, &result)
+	c, err := readCommand(ctx, tx, s.Command)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, failure("the node was removed")
 	case err != nil:
 		return nil, fmt.Errorf("read command %s: %w", s.Command, err)
-	case !ended:
+	case !c.ended:
 		return nil, r.checkReachable(ctx, tx, s)
-	case state != command.StateSucceeded:
-		return nil, failure(cmp.Or(message, state))
+	case c.state != command.StateSucceeded:
+		return nil, failure(cmp.Or(c.message, c.state))
 	}
 	s.State = api.StepDone
-	return result, nil
+	return c.result, nil
 }
 
 func (r runner) checkReachable(ctx context.Context, tx pgx.Tx, s *step) error {

@@ -76,11 +76,7 @@ type scanResult struct {
 func (f *fileScan) read(ctx context.Context, q extension.Queryer) (scanResult, error) {
 	out := scanResult{found: map[string][]written.Path{}}
 	for _, node := range slices.Sorted(maps.Keys(f.Commands)) {
-		var state, message string
-		var ended bool
-		var result []byte
-		err := q.QueryRow(ctx, `SELECT state, ended_at IS NOT NULL, message, result FROM mesh.commands WHERE id = $1`, f.Commands[node]).
-			Scan(&state, &ended, &message, &result)
+		c, err := readCommand(ctx, q, f.Commands[node])
 		if errors.Is(err, pgx.ErrNoRows) { // the node was removed
 			continue
 		}
@@ -89,10 +85,10 @@ func (f *fileScan) read(ctx context.Context, q extension.Queryer) (scanResult, e
 		}
 		var paths []written.Path
 		switch {
-		case !ended:
+		case !c.ended:
 			return scanResult{waiting: true}, nil
-		case state != command.StateSucceeded, json.Unmarshal(result, &paths) != nil:
-			out.failures = append(out.failures, fmt.Sprintf("%s was not checked for new data outside volumes: %s", node, cmp.Or(message, state)))
+		case c.state != command.StateSucceeded, json.Unmarshal(c.result, &paths) != nil:
+			out.failures = append(out.failures, fmt.Sprintf("%s was not checked for new data outside volumes: %s", node, cmp.Or(c.message, c.state)))
 		case len(paths) > 0:
 			out.found[node] = paths
 		}
