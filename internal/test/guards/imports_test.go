@@ -73,8 +73,8 @@ var neverLinks = []struct {
 	{"cmd/mesh-controller", []string{module + "builder/engine", module + "builder/internal", module + "reconcile/host", "github.com/moby/moby"},
 		"the controller neither builds nor uses a container engine"},
 	{"cmd/mesh-controller", []string{
-		module + "builder/clone", module + "builder/inspect", module + "builder/plan", module + "internal/project/scaffold", // package project links scaffold
-		module + "internal/project/format",
+		module + "builder/clone", module + "builder/inspect", module + "builder/plan",
+		module + "internal/project/format", module + "internal/project/scaffold",
 	}, "the controller holds the mesh's keys, so a builder fetches and reads projects"},
 }
 
@@ -178,6 +178,10 @@ func TestSharedPackagesLinkNoComponent(t *testing.T) {
 // The controller links the packages that fetch repositories and load Compose files, but only to validate an operator's input.
 func TestControllerNeitherFetchesNorLoadsProjects(t *testing.T) {
 	all, allowed := listPackages(t), []string{"git.CheckCredential", "composefile.ParseEnvFile"}
+	// neverLinks would also match the packages below it, some of which the controller needs.
+	if found := meshDependencies(all["cmd/mesh-controller"], "internal/project"); found != nil {
+		t.Errorf("the controller links %q, which reads projects; send a builder an inspection job instead", found)
+	}
 	use := regexp.MustCompile(`\b(git|composefile)\.[A-Z]\w*`)
 	for _, name := range meshDependencies(all["cmd/mesh-controller"], "reconcile/", "controller/") {
 		if slices.Contains(all[name].Imports, module+"catalogue/source") {
