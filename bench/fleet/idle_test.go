@@ -25,7 +25,7 @@ func (c comparison) compareIdle(b *testing.B) {
 		defer f.stop()
 		defer f.keepReachable()()
 		stop := f.startMeasuring("idle")
-		time.Sleep(idleTime)
+		time.Sleep(idleTime) // the period that is measured
 		used := stop()
 		used.seconds = idleTime.Seconds()
 		immediate, scheduled = f.measureReactions()
@@ -62,7 +62,7 @@ SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY extract(epoch FROM delay)) FR
 	}
 	for i := range keys {
 		enqueue(fmt.Sprint("immediate-", i), time.Time{})
-		time.Sleep(spacing)
+		time.Sleep(spacing) // so that each key needs its own notification
 	}
 	immediate = median("immediate-")
 	first := time.Now().Add(time.Second)

@@ -73,7 +73,7 @@ ORDER BY 1, 2`)
 	}), nil
 }
 
-// ReadAddressMoves returns the pending changes of providers' addresses, and then those of host names. Each are sorted by provider.
+// ReadAddressMoves returns the pending changes of providers' addresses, and then those of host names. Both lists are sorted by provider.
 func ReadAddressMoves(ctx context.Context, q inventory.Queryer) ([]AddressMove, error) {
 	moves, err := readProviderMoves(ctx, q)
 	if err != nil {

@@ -49,7 +49,7 @@ func readPackages(checkout fs.FS, module string) (map[string]*sourcePackage, err
 }
 
 func (p *sourcePackage) addFile(module, name string, text []byte) {
-	// After a syntax error the parser returns what it has read. go test reports the error.
+	// After a syntax error, the parser returns a partial file. go test reports the error.
 	file, _ := parser.ParseFile(token.NewFileSet(), name, text, parser.ParseComments|parser.SkipObjectResolution)
 	dir := path.Dir(name)
 	if isSource(name) {
