@@ -2,7 +2,6 @@ package catalogue
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 	"unicode"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/git/gitref"
+	"github.com/mesh-control/mesh/internal/store"
 )
 
 // commitRetention is how long a commit's description is retained once no module's source refers to it.
@@ -67,11 +67,7 @@ ON CONFLICT (repository_id, commit) DO UPDATE SET tag = $3, version = $4`, repo.
 }
 
 func (s *Service) pruneCommits(ctx context.Context) error {
-	_, err := s.pool.Exec(ctx, `
+	return store.Exec(ctx, s.pool, "delete expired commit descriptions", `
 DELETE FROM catalogue.commits c WHERE seen_at < catalogue.mesh_now() - $1::interval
   AND NOT EXISTS (SELECT FROM catalogue.sources s WHERE s.commit = c.hash)`, commitRetention)
-	if err != nil {
-		return fmt.Errorf("delete expired commit descriptions: %w", err)
-	}
-	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/pki/issuer"
+	"github.com/mesh-control/mesh/internal/store"
 )
 
 // GitServer describes the built-in git server of a catalogue instance.
@@ -40,10 +41,7 @@ type rowQueryer interface {
 
 // GitServerAddresses lists the host:port of each built-in git server that serves TLS.
 func GitServerAddresses(ctx context.Context, q rowQueryer) (addresses []string, err error) {
-	if err := q.QueryRow(ctx, `SELECT array(SELECT address FROM catalogue.git_servers ORDER BY address)`).Scan(&addresses); err != nil {
-		return nil, fmt.Errorf("list the built-in git servers: %w", err)
-	}
-	return addresses, nil
+	return store.Value[[]string](ctx, q, "list the built-in git servers", `SELECT array(SELECT address FROM catalogue.git_servers ORDER BY address)`)
 }
 
 // NeedsGitServerCredential reports whether a repository is on a built-in git server and must be read with TLS.
@@ -52,12 +50,9 @@ func NeedsGitServerCredential(ctx context.Context, q rowQueryer, repository stri
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") {
 		return false, nil //nolint:nilerr // an scp-style SSH address is not a URL
 	}
-	err = q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM catalogue.git_servers WHERE address = $1 AND ($2 OR NOT anonymous))`,
-		u.Host, u.Scheme == "https").Scan(&needed)
-	if err != nil {
-		return false, fmt.Errorf("look up the git server of %s: %w", repository, err)
-	}
-	return needed, nil
+	return store.Value[bool](ctx, q, "look up the git server of "+repository,
+		`SELECT EXISTS (SELECT FROM catalogue.git_servers WHERE address = $1 AND ($2 OR NOT anonymous))`,
+		u.Host, u.Scheme == "https")
 }
 
 // gitServerTokenLifetime covers one poll, and the clock skew between two catalogues.

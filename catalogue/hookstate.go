@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -155,10 +156,7 @@ func (s *Service) scheduleRepositoryPoll(ctx context.Context, h repositoryWebhoo
 
 func (s *Service) requestRepositoryRefresh(ctx context.Context, h repositoryWebhook) error {
 	s.log.Info("received push webhook", "repository", h.url)
-	if _, err := s.pool.Exec(ctx, `SELECT catalogue.request_refresh_repository($1)`, h.url); err != nil {
-		return fmt.Errorf("request a poll of repository %s: %w", h.url, err)
-	}
-	return nil
+	return store.Exec(ctx, s.pool, "request a poll of repository "+h.url, `SELECT catalogue.request_refresh_repository($1)`, h.url)
 }
 
 // flushWebhookStateLoop periodically schedules the repository polls that rate limiting delayed, and saves the

@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/mesh-control/mesh/internal/store"
 )
 
 // instanceRetention is how long a catalogue instance stays registered after its last heartbeat. Repository
@@ -17,14 +19,10 @@ const instanceRetention = "30 days"
 
 // registerInstance publishes this instance's public key and webhook URL.
 func (s *Service) registerInstance(ctx context.Context) error {
-	_, err := s.pool.Exec(ctx, `
+	return store.Exec(ctx, s.pool, "register this catalogue instance and its public key", `
 INSERT INTO catalogue.instances (fingerprint, public_key, hooks_url, poll, seen_at) VALUES ($1, $2, $3, $4, catalogue.mesh_now())
 ON CONFLICT (fingerprint) DO UPDATE SET hooks_url = excluded.hooks_url, poll = excluded.poll, seen_at = excluded.seen_at`,
 		s.config.Key.Fingerprint, s.config.Key.Public, s.config.HooksURL, s.config.Poll)
-	if err != nil {
-		return fmt.Errorf("register this catalogue instance and its public key: %w", err)
-	}
-	return nil
 }
 
 // acquireLeadership blocks until conn holds the leader lock. While waiting, it renews this instance's
@@ -56,22 +54,14 @@ const lockNotAvailable = "55P03"
 
 // recordHeartbeat records in catalogue.instances that this instance is the leader and is still running.
 func (s *Service) recordHeartbeat(ctx context.Context) error {
-	_, err := s.pool.Exec(ctx, `
+	return store.Exec(ctx, s.pool, "record the heartbeat of the leading catalogue instance", `
 UPDATE catalogue.instances SET led_at = catalogue.mesh_now(), seen_at = catalogue.mesh_now() WHERE fingerprint = $1`, s.config.Key.Fingerprint)
-	if err != nil {
-		return fmt.Errorf("record the heartbeat of the leading catalogue instance: %w", err)
-	}
-	return nil
 }
 
 // pruneExpiredCatalogueInstances deletes the records of catalogue processes that have not been seen for
 // instanceRetention, along with the secrets encrypted to their keys.
 func (s *Service) pruneExpiredCatalogueInstances(ctx context.Context) error {
-	_, err := s.pool.Exec(ctx, `
+	return store.Exec(ctx, s.pool, "prune expired catalogue instances", `
 WITH gone AS (DELETE FROM catalogue.instances WHERE seen_at < catalogue.mesh_now() - $1::interval RETURNING fingerprint)
 DELETE FROM catalogue.sealed s USING gone WHERE s.recipient = gone.fingerprint`, instanceRetention)
-	if err != nil {
-		return fmt.Errorf("prune expired catalogue instances: %w", err)
-	}
-	return nil
 }

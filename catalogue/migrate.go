@@ -3,7 +3,6 @@ package catalogue
 import (
 	"context"
 	"embed"
-	"fmt"
 
 	"github.com/mesh-control/mesh/internal/store"
 )
@@ -26,8 +25,5 @@ func Migrate(ctx context.Context, pool *store.Pool) error {
 	if err := store.Migrate(ctx, pool, Schema, Migrations()); err != nil {
 		return err
 	}
-	if _, err := pool.Exec(ctx, grants); err != nil {
-		return fmt.Errorf("grant role mesh_controller access to the catalogue schema: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, pool, "grant role mesh_controller access to the catalogue schema", grants)
 }

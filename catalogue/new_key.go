@@ -5,20 +5,18 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/store"
 )
 
 // ReplaceKey seals the repositories' secrets to the next key of a stopped instance, and unregisters its old key.
 func ReplaceKey(ctx context.Context, tx pgx.Tx, old, next Key) error {
-	rows, err := tx.Query(ctx, `
+	list, err := store.Rows(ctx, tx, scanPendingSeal, "list the repositories' secrets", `
 SELECT r.id, r.url, c.purpose, c.version, mine.recipient, mine.info, mine.data, $2::bytea
 FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
 JOIN catalogue.sealed mine ON mine.repository_id = c.repository_id AND mine.purpose = c.purpose AND mine.recipient = $1`, old.Fingerprint, next.Public)
 	if err != nil {
-		return fmt.Errorf("list the repositories' secrets: %w", err)
-	}
-	list, err := pgx.CollectRows(rows, scanPendingSeal)
-	if err != nil {
-		return fmt.Errorf("list the repositories' secrets: %w", err)
+		return err
 	}
 	for _, m := range list {
 		sealed, err := m.seal(old)
@@ -31,8 +29,5 @@ JOIN catalogue.sealed mine ON mine.repository_id = c.repository_id AND mine.purp
 			return fmt.Errorf("store encrypted %s secret for repository %s: %w", m.Purpose, m.URL, err)
 		}
 	}
-	if _, err := tx.Exec(ctx, `DELETE FROM catalogue.instances WHERE fingerprint = $1`, old.Fingerprint); err != nil {
-		return fmt.Errorf("unregister the catalogue's old key: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "unregister the catalogue's old key", `DELETE FROM catalogue.instances WHERE fingerprint = $1`, old.Fingerprint)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -69,7 +70,7 @@ func (m pendingSeal) seal(own Key) (schema.Sealed, error) {
 // cannot read them yet. Builders get only Git credentials; catalogue instances also get webhook secrets.
 // Secrets that this instance cannot decrypt are skipped.
 func (s *Service) shareSecretsWithNewRecipients(ctx context.Context) error {
-	rows, err := s.pool.Query(ctx, `
+	list, err := store.Rows(ctx, s.pool, scanPendingSeal, "list repository secrets to share with new builders and catalogue instances", `
 SELECT r.id, r.url, c.purpose, c.version, mine.recipient, mine.info, mine.data, t.public_key
 FROM catalogue.secrets c
 JOIN catalogue.repositories r ON r.id = c.repository_id
@@ -80,11 +81,7 @@ WHERE (t.every OR c.purpose = $2) AND NOT EXISTS (SELECT FROM catalogue.sealed s
   WHERE s.repository_id = c.repository_id AND s.purpose = c.purpose AND s.recipient = t.fingerprint)
 ORDER BY r.id, c.purpose`, s.config.Key.Fingerprint, pki.RepositoryCredential)
 	if err != nil {
-		return fmt.Errorf("list repository secrets to share with new builders and catalogue instances: %w", err)
-	}
-	list, err := pgx.CollectRows(rows, scanPendingSeal)
-	if err != nil {
-		return fmt.Errorf("list repository secrets to share with new builders and catalogue instances: %w", err)
+		return err
 	}
 	for _, m := range list {
 		if err := s.reencryptRepositorySecret(ctx, m); err != nil {
@@ -102,12 +99,8 @@ func (s *Service) reencryptRepositorySecret(ctx context.Context, m pendingSeal) 
 	}
 	// The secret may have been replaced since it was read. To avoid storing an outdated value, insert the
 	// ciphertext only if the secret's version is unchanged, and lock its row during the insert.
-	_, err = s.pool.Exec(ctx, `
+	return store.Exec(ctx, s.pool, "store encrypted "+m.Purpose+" secret for repository "+m.URL, `
 WITH current AS (SELECT FROM catalogue.secrets WHERE repository_id = $1 AND purpose = $2 AND version = $3 FOR SHARE)
 INSERT INTO catalogue.sealed (repository_id, purpose, recipient, info, data) SELECT $1, $2, $4::text, $5::text, $6::bytea FROM current ON CONFLICT DO NOTHING`,
 		m.Repository, m.Purpose, m.Version, sealed.Recipient, sealed.Info, sealed.Data)
-	if err != nil {
-		return fmt.Errorf("store encrypted %s secret for repository %s: %w", m.Purpose, m.URL, err)
-	}
-	return nil
 }

@@ -152,11 +152,8 @@ func addRepositoryToCatalogue(ctx context.Context, tx pgx.Tx, repository *api.Re
 	if repository == nil {
 		return nil
 	}
-	_, err := tx.Exec(ctx, `SELECT `+catalogue.Schema+`.request_add_repository($1, $2, $3)`, repository.URL, repository.Ref, repository.Watch)
-	if err != nil {
-		return fmt.Errorf("add repository %s to the catalogue: %w", repository.URL, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "add repository "+repository.URL+" to the catalogue",
+		`SELECT `+catalogue.Schema+`.request_add_repository($1, $2, $3)`, repository.URL, repository.Ref, repository.Watch)
 }
 
 // ensureFirstDeclaration computes the node's declaration and records it as generation 1. If a declaration was

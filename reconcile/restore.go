@@ -222,10 +222,10 @@ func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.
 	if declaration, err = filterModules(declaration, inBackup); err != nil {
 		return out, err
 	}
-	var generation int64
-	err = tx.QueryRow(ctx, `SELECT coalesce(max(generation), 0) + 1 FROM mesh.declarations WHERE node = $1`, node).Scan(&generation)
+	generation, err := store.Value[int64](ctx, tx, "read the node's last pushed generation",
+		`SELECT coalesce(max(generation), 0) + 1 FROM mesh.declarations WHERE node = $1`, node)
 	if err != nil {
-		return out, fmt.Errorf("read the node's last pushed generation: %w", err)
+		return out, err
 	}
 	if out.Declaration, err = delivery.Sign(in.Config.DeclarationKey, in.Epoch, declaration, generation); err != nil {
 		return out, err

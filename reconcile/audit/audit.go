@@ -25,6 +25,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -261,12 +262,11 @@ WHERE l.record > $1 AND l.record <= $2 ORDER BY l.position`, after, through)
 // chain.
 func checkRecordsMissingFromHashChain(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
-		var unchained int
-		err := tx.QueryRow(ctx, `
+		unchained, err := store.Value[int](ctx, tx, "count audit records that are not yet in the hash chain", `
 SELECT count(*) FROM mesh.audit_records r WHERE at < mesh.mesh_now() - $1::interval
-  AND NOT EXISTS (SELECT FROM mesh.audit_chain l WHERE l.record = r.number)`, maxUnchainedAge).Scan(&unchained)
+  AND NOT EXISTS (SELECT FROM mesh.audit_chain l WHERE l.record = r.number)`, maxUnchainedAge)
 		if err != nil {
-			return fmt.Errorf("count audit records that are not yet in the hash chain: %w", err)
+			return err
 		}
 		if unchained > 0 {
 			findings = append(findings, api.Finding{

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -88,14 +89,10 @@ func KeepInstallation(ctx context.Context, tx pgx.Tx, declaration ed25519.Privat
 	if err != nil {
 		return err
 	}
-	_, err = tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store installer keys and configuration in the database", `
 INSERT INTO mesh.installation (node, info, sealed) VALUES ($1, $2, $3)
 ON CONFLICT (one) DO UPDATE SET node = excluded.node, info = excluded.info, sealed = excluded.sealed, kept_at = excluded.kept_at`,
 		in.Node, sealed.Info, sealed.Data)
-	if err != nil {
-		return fmt.Errorf("store installer keys and configuration in the database: %w", err)
-	}
-	return nil
 }
 
 // errNoInstallation means that the installer has not saved its keys and configuration (see [Installation]) in

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
@@ -68,20 +69,14 @@ func missingRelations(ctx context.Context, tx pgx.Tx, all databaseLayout) (missi
 	for _, s := range all.Sequences {
 		names = append(names, pgx.Identifier{s.Schema, s.Name}.Sanitize())
 	}
-	err = tx.QueryRow(ctx, `SELECT array_agg(name) FROM unnest($1::text[]) name WHERE to_regclass(name) IS NULL`, names).Scan(&missing)
-	if err != nil {
-		return nil, fmt.Errorf("check that the backed-up tables exist in the database: %w", err)
-	}
-	return missing, nil
+	return store.Value[[]string](ctx, tx, "check that the backed-up tables exist in the database",
+		`SELECT array_agg(name) FROM unnest($1::text[]) name WHERE to_regclass(name) IS NULL`, names)
 }
 
 // setReplicationRole sets session_replication_role for the transaction, if the database user is a superuser.
 func setReplicationRole(ctx context.Context, tx pgx.Tx, role string) error {
-	_, err := tx.Exec(ctx, `SELECT set_config('session_replication_role', $1, true) WHERE current_setting('is_superuser')::boolean`, role)
-	if err != nil {
-		return fmt.Errorf("set PostgreSQL's session_replication_role for the restore: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "set PostgreSQL's session_replication_role for the restore",
+		`SELECT set_config('session_replication_role', $1, true) WHERE current_setting('is_superuser')::boolean`, role)
 }
 
 // loadRows replaces the rows of all tables except those whose quoted names are in skip.

@@ -17,12 +17,8 @@ import (
 
 // RecordPluginSQL stores the SQL of a plugin's migration for later backups.
 func RecordPluginSQL(ctx context.Context, tx pgx.Tx, name, script string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store SQL of plugin migration "+name+" for future backups", `
 INSERT INTO mesh.plugin_migrations (name, script) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET script = excluded.script`, name, script)
-	if err != nil {
-		return fmt.Errorf("store SQL of plugin migration %s for future backups: %w", name, err)
-	}
-	return nil
 }
 
 // RecordPlugins stores the SQL of every applied plugin migration in the database, for use in backups. This

@@ -2,8 +2,8 @@ package backup
 
 import (
 	"context"
-	"fmt"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/ports"
 )
@@ -15,9 +15,5 @@ func (p port) part() extension.Part { return extension.Driver[ports.Backup]("mes
 
 // RecoveryKeyCreator implements [ports.Backup].
 func (port) RecoveryKeyCreator(ctx context.Context, q extension.Queryer) (operator string, _ error) {
-	err := q.QueryRow(ctx, `SELECT coalesce((SELECT made_by FROM mesh.recovery_key), '')`).Scan(&operator)
-	if err != nil {
-		return "", fmt.Errorf("look up the creator of the recovery key: %w", err)
-	}
-	return operator, nil
+	return store.Value[string](ctx, q, "look up the creator of the recovery key", `SELECT coalesce((SELECT made_by FROM mesh.recovery_key), '')`)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/registry"
@@ -33,18 +34,14 @@ func (b *Backup) WriteImages(ctx context.Context, q extension.Queryer, w io.Writ
 		return nil, err
 	}
 	defer client.Close()
-	rows, err := q.Query(ctx, `
+	versions, err := store.Rows(ctx, q, pgx.RowToStructByPos[struct {
+		Module, Digest string
+		Required       bool
+	}], "list the module versions to back up", `
 SELECT module, digest, required IS TRUE FROM (`+releasesSQL+`) used (module, digest, newest, required)
 FULL JOIN mesh.manifests USING (module, digest) ORDER BY 1, 2`)
 	if err != nil {
-		return nil, fmt.Errorf("list the module versions to back up: %w", err)
-	}
-	versions, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct {
-		Module, Digest string
-		Required       bool
-	}])
-	if err != nil {
-		return nil, fmt.Errorf("list the module versions to back up: %w", err)
+		return nil, err
 	}
 	mappings, err := client.Mappings(ctx)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/build/recipe"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -38,13 +39,12 @@ func (o baseOrder) check(ctx context.Context, q inventory.Queryer, build ordered
 	if len(build.bases) == 0 {
 		return false, nil, nil
 	}
-	var pending baseGraph
-	err := q.QueryRow(ctx, `
+	pending, err := store.Value[baseGraph](ctx, q, "list the bases of unfinished builds", `
 SELECT jsonb_object_agg(module, bases) FROM (
   SELECT module, array_remove(array_agg(base), NULL) AS bases FROM mesh.builds LEFT JOIN unnest(bases) base ON true
-  WHERE outcome = '' AND purpose <> 'candidate' GROUP BY module) pending`).Scan(&pending)
+  WHERE outcome = '' AND purpose <> 'candidate' GROUP BY module) pending`)
 	if err != nil {
-		return false, nil, fmt.Errorf("list the bases of unfinished builds: %w", err)
+		return false, nil, err
 	}
 	repairing, err := work.Pending(ctx, q, work.Filter{Kinds: map[string][]string{workRepairTag: build.bases}, Ready: true, Retries: 3})
 	if err != nil {

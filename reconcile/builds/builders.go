@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -118,10 +119,7 @@ func (b *Builds) ReissueBuilder(ctx context.Context, c *extension.Context, tx pg
 }
 
 func hasBuilder(ctx context.Context, tx pgx.Tx, node string) (issued bool, _ error) {
-	if err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.builders WHERE node = $1)`, node).Scan(&issued); err != nil {
-		return false, fmt.Errorf("look up the builder on node %s: %w", node, err)
-	}
-	return issued, nil
+	return store.Value[bool](ctx, tx, "look up the builder on node "+node, `SELECT EXISTS (SELECT FROM mesh.builders WHERE node = $1)`, node)
 }
 
 // Builders lists the builders that have been issued credentials, with their connection state.

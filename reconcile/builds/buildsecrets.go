@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/git/giturl"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -75,14 +76,13 @@ func (b *Builds) setBuildSecret(ctx context.Context, c *extension.MethodContext,
 	if err != nil {
 		return none, err
 	}
-	var others int
-	err = c.Tx.QueryRow(ctx, `
+	others, err := store.Value[int](ctx, c.Tx, "store build secret "+in.Name, `
 INSERT INTO mesh.build_secrets (repository_id, name, size, set_by) VALUES ($1, $2, $3, $4)
 ON CONFLICT (repository_id, name) DO UPDATE SET size = $3, set_by = $4, set_at = excluded.set_at
 RETURNING (SELECT coalesce(sum(o.size), 0) FROM mesh.build_secrets o WHERE o.repository_id = $1 AND o.name <> $2)`,
-		id, in.Name, len(in.Value), c.Caller.Name).Scan(&others)
+		id, in.Name, len(in.Value), c.Caller.Name)
 	if err != nil {
-		return none, fmt.Errorf("store build secret %s: %w", in.Name, err)
+		return none, err
 	}
 	if others+len(in.Value) > maxRepositorySecretBytes {
 		return none, invalidInputError("the build secrets of repository %s would exceed %d KiB; remove one with mesh repo secret rm",
@@ -144,13 +144,9 @@ func listRepositoryBuildSecrets(ctx context.Context, q inventory.Queryer, url st
 
 func listBuildSecrets(ctx context.Context, q inventory.Queryer, repositories ...int64) ([]api.BuildSecret, error) {
 	// An older catalogue has no environment column, so it is read through to_jsonb.
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[api.BuildSecret], "list build secrets", `
 SELECT s.name, s.set_by, s.set_at, coalesce(to_jsonb(r)->>'environment', '')
 FROM mesh.build_secrets s JOIN catalogue.repositories r ON r.id = s.repository_id WHERE r.id = ANY($1) ORDER BY 4, 1`, repositories)
-	if err != nil {
-		return nil, fmt.Errorf("list build secrets: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.BuildSecret])
 }
 
 // decryptBuildSecrets returns the values of a repository's build secrets, keyed by name.

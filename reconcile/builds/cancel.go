@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -188,13 +189,9 @@ WHERE cancel_bound OR cancelled_at IS NOT NULL AND outcome = ''`, cancelTimeout)
 // markCancellationAcknowledged lets a cancelled build's binding be removed. It skips a recent cancellation,
 // because the queue may look empty while it still holds the job.
 func markCancellationAcknowledged(ctx context.Context, tx pgx.Tx, id string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "finish cancellation of build "+id, `
 UPDATE mesh.builds SET answered_at = mesh.mesh_now()
 WHERE id = $1 AND outcome <> '' AND answered_at IS NULL AND cancelled_at < mesh.mesh_now() - $2::interval`, id, republishAfter)
-	if err != nil {
-		return fmt.Errorf("finish cancellation of build %s: %w", id, err)
-	}
-	return nil
 }
 
 // addCancelReason prefixes the error of a cancelled result with the stored reason for the cancellation.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -38,11 +39,10 @@ func describeSnapshotCommits(ctx context.Context, q inventory.Queryer, hashes []
 	if ready, err := hasTable(ctx, q, snapshotVersionsTable); !ready {
 		return err
 	}
-	var checkouts map[string]api.Checkout
-	err := q.QueryRow(ctx, `
-SELECT jsonb_object_agg(commit, checkout - 'edits') FROM catalogue.snapshot_versions WHERE commit = ANY($1) AND checkout ? 'head'`, hashes).Scan(&checkouts)
+	checkouts, err := store.Value[map[string]api.Checkout](ctx, q, "read the checkouts of snapshots", `
+SELECT jsonb_object_agg(commit, checkout - 'edits') FROM catalogue.snapshot_versions WHERE commit = ANY($1) AND checkout ? 'head'`, hashes)
 	if err != nil {
-		return fmt.Errorf("read the checkouts of snapshots: %w", err)
+		return err
 	}
 	for hash, c := range checkouts {
 		commits[hash] = api.Commit{Hash: hash, Head: c.Head, Dirty: c.Dirty, Subject: c.Subject, Author: c.Author, At: c.At}
@@ -94,10 +94,7 @@ const recentBuilds = 200
 
 // RecentManifests returns the digests of the manifests that a module's latest builds produced.
 func RecentManifests(ctx context.Context, q inventory.Queryer, module string) (digests []string, err error) {
-	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT digest FROM mesh.builds WHERE module = $1 AND digest <> '' ORDER BY requested_at DESC LIMIT $2)`,
-		module, recentBuilds).Scan(&digests)
-	if err != nil {
-		return nil, fmt.Errorf("list the manifests of module %s: %w", module, err)
-	}
-	return digests, nil
+	return store.Value[[]string](ctx, q, "list the manifests of module "+module,
+		`SELECT ARRAY(SELECT digest FROM mesh.builds WHERE module = $1 AND digest <> '' ORDER BY requested_at DESC LIMIT $2)`,
+		module, recentBuilds)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -69,13 +70,10 @@ func sealAndStoreRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose, 
 	if !ready {
 		return noCatalogueError()
 	}
-	rows, err := tx.Query(ctx, `SELECT public_key FROM catalogue.instances ORDER BY fingerprint`)
+	keys, err := store.Rows(ctx, tx, pgx.RowTo[[]byte], "read the catalogue's public keys",
+		`SELECT public_key FROM catalogue.instances ORDER BY fingerprint`)
 	if err != nil {
-		return fmt.Errorf("read the catalogue's public keys: %w", err)
-	}
-	keys, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])
-	if err != nil {
-		return fmt.Errorf("read the catalogue's public keys: %w", err)
+		return err
 	}
 	if len(keys) == 0 {
 		return noCatalogueError()

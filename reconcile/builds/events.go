@@ -97,10 +97,7 @@ ON CONFLICT (module) DO UPDATE SET failed_at = excluded.failed_at`, result.ID)
 }
 
 func clearBroken(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.broken_modules WHERE module = $1`, module); err != nil {
-		return fmt.Errorf("record that module %s builds: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record that module "+module+" builds", `DELETE FROM mesh.broken_modules WHERE module = $1`, module)
 }
 
 // announceSourceChanges publishes the failures and recoveries for which no build runs.
@@ -117,8 +114,7 @@ func (b *Builds) announceSourceChanges(ctx context.Context, run *extension.Run, 
 }
 
 func announceInvalidSources(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
-	var sources []struct{ Module, URL, Commit, Error string }
-	err := tx.QueryRow(ctx, `
+	sources, err := store.Value[[]struct{ Module, URL, Commit, Error string }](ctx, tx, "list the modules that have become invalid", `
 WITH source AS (
   SELECT DISTINCT ON (s.module) s.module, r.url, s.commit, s.error, s.state, s.seen_at
   FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
@@ -126,9 +122,9 @@ WITH source AS (
 unreported AS (
   INSERT INTO mesh.broken_modules AS b (module, invalid_commit, failed_at) SELECT module, commit, seen_at FROM source WHERE state = $1
   ON CONFLICT (module) DO UPDATE SET invalid_commit = excluded.invalid_commit WHERE b.invalid_commit <> excluded.invalid_commit RETURNING module)
-SELECT jsonb_agg(source) FROM source JOIN unreported USING (module)`, catalogue.StateInvalid, catalogue.StateRemoved).Scan(&sources)
+SELECT jsonb_agg(source) FROM source JOIN unreported USING (module)`, catalogue.StateInvalid, catalogue.StateRemoved)
 	if err != nil {
-		return fmt.Errorf("list the modules that have become invalid: %w", err)
+		return err
 	}
 	for _, s := range sources {
 		repository, _ := catalogue.SplitSourceKey(s.URL)
@@ -143,11 +139,10 @@ SELECT jsonb_agg(source) FROM source JOIN unreported USING (module)`, catalogue.
 
 // announceRecoveries finds the broken modules whose current version matches their source again, as after a revert.
 func (b *Builds) announceRecoveries(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
-	var failedAt map[string]time.Time
-	err := tx.QueryRow(ctx, `SELECT jsonb_object_agg(module, failed_at) FROM (SELECT module, failed_at FROM mesh.broken_modules FOR UPDATE SKIP LOCKED) b`).
-		Scan(&failedAt)
+	failedAt, err := store.Value[map[string]time.Time](ctx, tx, "list the modules that do not build",
+		`SELECT jsonb_object_agg(module, failed_at) FROM (SELECT module, failed_at FROM mesh.broken_modules FOR UPDATE SKIP LOCKED) b`)
 	if err != nil {
-		return fmt.Errorf("list the modules that do not build: %w", err)
+		return err
 	}
 	if len(failedAt) == 0 {
 		return nil
@@ -159,12 +154,11 @@ func (b *Builds) announceRecoveries(ctx context.Context, c *extension.Context, t
 	for _, name := range index.only {
 		m := index.getOrCreate(name)
 		// The state is also ok if a rebuild has failed, or a commit that the catalogue has not seen yet.
-		var builtSince bool
-		err := tx.QueryRow(ctx, `
+		builtSince, err := store.Value[bool](ctx, tx, "look for a later build of module "+name, `
 SELECT EXISTS (SELECT FROM mesh.builds WHERE module = $1 AND requested_at > $2 AND purpose <> 'candidate' AND outcome IN ('built', 'unchanged'))`,
-			name, failedAt[name]).Scan(&builtSince)
+			name, failedAt[name])
 		if err != nil {
-			return fmt.Errorf("look for a later build of module %s: %w", name, err)
+			return err
 		}
 		stillFails := !m.seen.After(failedAt[name]) && !builtSince
 		state := b.moduleStatus(m).State

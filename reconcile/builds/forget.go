@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -34,10 +35,8 @@ WHERE module = $1 AND holder AND s.state <> 'removed' AND NOT r.removed`, module
 
 // ActiveBuild returns the ID of one of a module's unfinished builds, or "".
 func ActiveBuild(ctx context.Context, q inventory.Queryer, module string) (id string, err error) {
-	if err := q.QueryRow(ctx, `SELECT coalesce(min(id), '') FROM mesh.builds WHERE module = $1 AND outcome = ''`, module).Scan(&id); err != nil {
-		return "", fmt.Errorf("list the unfinished builds of %s: %w", module, err)
-	}
-	return id, nil
+	return store.Value[string](ctx, q, "list the unfinished builds of "+module,
+		`SELECT coalesce(min(id), '') FROM mesh.builds WHERE module = $1 AND outcome = ''`, module)
 }
 
 // ForgetModule deletes a module's builds, and stops watching its repository unless that is shared.

@@ -3,7 +3,6 @@ package builds
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
 	"net/url"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -129,14 +129,10 @@ func recordRename(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, previous st
 // listReplacedModules returns the removed modules of a module's repository or environment that had its directory, or
 // that were removed by the commit that last changed it.
 func listReplacedModules(ctx context.Context, tx pgx.Tx, module string) (names []string, err error) {
-	err = tx.QueryRow(ctx, `
+	return store.Value[[]string](ctx, tx, "list the modules that "+module+" replaces", `
 SELECT ARRAY(SELECT gone.module FROM catalogue.sources s JOIN catalogue.sources gone USING (repository_id)
   WHERE s.module = $1 AND s.holder AND gone.module <> $1 AND gone.state = 'removed' AND (gone.path = s.path OR gone.commit = s.commit))`,
-		module).Scan(&names)
-	if err != nil {
-		return nil, fmt.Errorf("list the modules that %s replaces: %w", module, err)
-	}
-	return names, nil
+		module)
 }
 
 // listModulesOfSameDirectory returns the other modules that were launched from the directory of a module's snapshot. Each snapshot
@@ -171,10 +167,7 @@ func isSameRepository(ctx context.Context, q inventory.Queryer, before, after st
 	if name := path.Base(before); !hasAddressAndPort(before) || (name != path.Base(after) && name != "mesh.git") {
 		return false, nil
 	}
-	if err := q.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM catalogue.repositories WHERE url = $1)`, before).Scan(&same); err != nil {
-		return false, fmt.Errorf("look up repository %s: %w", before, err)
-	}
-	return same, nil
+	return store.Value[bool](ctx, q, "look up repository "+before, `SELECT NOT EXISTS (SELECT FROM catalogue.repositories WHERE url = $1)`, before)
 }
 
 func hasAddressAndPort(repository string) bool {

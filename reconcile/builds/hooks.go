@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue/notice"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -68,17 +69,10 @@ WHERE r.url = $1 AND c.purpose = $2`, in.URL, pki.RepositoryHook)
 
 // listWebhookURLs returns the webhook URLs of the running catalogue instances.
 func listWebhookURLs(ctx context.Context, q inventory.Queryer) ([]string, error) {
-	rows, err := q.Query(ctx, `SELECT DISTINCT hooks_url FROM catalogue.instances
+	return store.Rows(ctx, q, pgx.RowTo[string], "list the catalogue's URLs for incoming webhooks",
+		`SELECT DISTINCT hooks_url FROM catalogue.instances
 WHERE hooks_url <> '' AND seen_at > catalogue.mesh_now() - ($1 * greatest(poll, interval '1 minute') + $2::interval) ORDER BY hooks_url`,
 		maxMissedPolls, pollGrace)
-	if err != nil {
-		return nil, fmt.Errorf("list the catalogue's URLs for incoming webhooks: %w", err)
-	}
-	addresses, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("list the catalogue's URLs for incoming webhooks: %w", err)
-	}
-	return addresses, nil
 }
 
 // attachWebhookStatus fills in each repository's webhook and its delivery counts.
@@ -130,14 +124,10 @@ func UnmatchedWebhooks(ctx context.Context, q inventory.Queryer) ([]api.NoticeCo
 }
 
 func readWebhookCounts(ctx context.Context, q inventory.Queryer, where string) ([]api.NoticeCount, error) {
-	rows, err := q.Query(ctx,
+	counts, err := store.Rows(ctx, q, pgx.RowToStructByPos[api.NoticeCount], "read incoming webhook counts",
 		`SELECT subject, outcome, forge, count, first_at, last_at FROM catalogue.hooks WHERE `+where+` ORDER BY last_at DESC, subject, outcome, forge`)
 	if err != nil {
-		return nil, fmt.Errorf("read incoming webhook counts: %w", err)
-	}
-	counts, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.NoticeCount])
-	if err != nil {
-		return nil, fmt.Errorf("read incoming webhook counts: %w", err)
+		return nil, err
 	}
 	return slices.Clip(counts), nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/release/isolation"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -66,10 +67,6 @@ func (m *moduleBuildState) refuseTakenName(built schema.Source) {
 
 // ForgetBuilds deletes the finished builds of a module that no longer exists.
 func ForgetBuilds(ctx context.Context, tx pgx.Tx, module string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "delete the builds of module "+module, `
 WITH toolchains AS (DELETE FROM mesh.toolchain_images WHERE module = $1) DELETE FROM mesh.builds WHERE module = $1 AND outcome <> ''`, module)
-	if err != nil {
-		return fmt.Errorf("delete the builds of module %s: %w", module, err)
-	}
-	return nil
 }

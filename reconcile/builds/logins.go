@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -112,12 +113,8 @@ func setRegistryMirror(ctx context.Context, c *extension.MethodContext, in api.R
 }
 
 func listExternalRegistries(ctx context.Context, q inventory.Queryer) ([]api.RegistryHost, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[api.RegistryHost], "list registry logins and mirrors", `
 SELECT host, coalesce(username, ''), coalesce(mirror, '') FROM mesh.registry_logins FULL JOIN mesh.registry_mirrors USING (host) ORDER BY host`)
-	if err != nil {
-		return nil, fmt.Errorf("list registry logins and mirrors: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.RegistryHost])
 }
 
 // loadRegistryLoginsAndMirrors returns all mirrors and logins, with their passwords.

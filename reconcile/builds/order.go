@@ -2,9 +2,9 @@ package builds
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -26,14 +26,10 @@ func (index *moduleIndex) assignedFirst() []string {
 // requested just before is still unpublished. Workers publish concurrently, which would otherwise lose the order. A job
 // that cannot be published delays others for ten seconds at most.
 func yieldsToAssignedModule(ctx context.Context, q inventory.Queryer, id string) (yields bool, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[bool](ctx, q, "look for builds that precede build "+id, `
 SELECT EXISTS (
   SELECT FROM mesh.builds b JOIN mesh.builds earlier ON earlier.requested_at < b.requested_at
   WHERE b.id = $1 AND b.module NOT IN (SELECT module FROM mesh.assignments)
     AND earlier.requested_at > now() - interval '10 seconds' AND earlier.outcome = '' AND earlier.published_at IS NULL
-    AND earlier.bases = '{}' AND earlier.module IN (SELECT module FROM mesh.assignments))`, id).Scan(&yields)
-	if err != nil {
-		return false, fmt.Errorf("look for builds that precede build %s: %w", id, err)
-	}
-	return yields, nil
+    AND earlier.bases = '{}' AND earlier.module IN (SELECT module FROM mesh.assignments))`, id)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -99,17 +100,13 @@ func (b *Builds) cancelOlderPendingBuilds(ctx context.Context, c *extension.Cont
 	if result.Outcome != schema.OutcomeBuilt && result.Outcome != schema.OutcomeUnchanged {
 		return nil
 	}
-	rows, err := tx.Query(ctx, `
+	older, err := store.Rows(ctx, tx, pgx.RowTo[string], "list older pending builds to cancel", `
 SELECT o.id FROM mesh.builds o JOIN mesh.builds n ON n.id = $1
 WHERE o.outcome = '' AND o.repository = n.repository AND o.path = n.path AND o.ref = n.ref AND o.requested_at < $2 AND o.id <> n.id
   AND (n.purpose <> 'candidate' OR o.purpose = 'candidate') AND o.job->'environment' IS NOT DISTINCT FROM n.job->'environment'
   AND NOT o.job ? 'promote'`, result.ID, requested)
 	if err != nil {
-		return fmt.Errorf("list older pending builds to cancel: %w", err)
-	}
-	older, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return fmt.Errorf("list older pending builds to cancel: %w", err)
+		return err
 	}
 	return b.supersedeBuilds(ctx, c, tx, result.ID, older)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -15,15 +16,10 @@ import (
 // nodePlatforms returns the platforms of the mesh's nodes. Those with a builder come first, and ties go to the
 // oldest node, so that adding a node does not change which is first.
 func nodePlatforms(ctx context.Context, q inventory.Queryer) ([]string, error) {
-	var platforms []string
-	err := q.QueryRow(ctx, `
+	return store.Value[[]string](ctx, q, "list node platforms", `
 SELECT ARRAY(
   SELECT n.platform FROM mesh.nodes n LEFT JOIN mesh.builders b ON b.node = n.name WHERE n.platform <> ''
-  GROUP BY n.platform ORDER BY count(b.node) = 0, min(n.number), n.platform)`).Scan(&platforms)
-	if err != nil {
-		return nil, fmt.Errorf("list node platforms: %w", err)
-	}
-	return platforms, nil
+  GROUP BY n.platform ORDER BY count(b.node) = 0, min(n.number), n.platform)`)
 }
 
 // addTargetsToIndex determines the platforms to build each module for, and those that its manifest lacks.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/build/recipe"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/parent"
@@ -56,12 +57,11 @@ func (p promoter) planJob(ctx context.Context, m *moduleBuildState) (none planne
 	if promote.VariableIDs, err = p.matchVariables(ctx, m.name, from); err != nil {
 		return none, err
 	}
-	var result schema.Result
-	err = p.q.QueryRow(ctx, `
+	result, err := store.Value[schema.Result](ctx, p.q, "read the build of "+p.Module, `
 SELECT coalesce((SELECT result FROM mesh.builds WHERE module = $1 AND digest = $2 AND outcome = 'built' ORDER BY requested_at DESC LIMIT 1), '{}')`,
-		p.Module, p.Manifest).Scan(&result)
+		p.Module, p.Manifest)
 	if err != nil {
-		return none, fmt.Errorf("read the build of %s: %w", p.Module, err)
+		return none, err
 	}
 	promote.Provenance = result.Provenance
 	promote.Toolchains = result.Toolchains

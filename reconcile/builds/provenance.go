@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/build/provenance"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -29,19 +30,13 @@ func IssueSigningKey(ctx context.Context, tx pgx.Tx, builder string, private []b
 }
 
 func putSigningKey(ctx context.Context, tx pgx.Tx, builder string, public ed25519.PublicKey) error {
-	_, err := tx.Exec(ctx, `INSERT INTO mesh.signing_keys (public_key, builder) VALUES ($1, $2) ON CONFLICT DO NOTHING`, []byte(public), builder)
-	if err != nil {
-		return fmt.Errorf("record signing key of builder %s: %w", builder, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record signing key of builder "+builder,
+		`INSERT INTO mesh.signing_keys (public_key, builder) VALUES ($1, $2) ON CONFLICT DO NOTHING`, []byte(public), builder)
 }
 
 func withdrawBuilderSigningKeys(ctx context.Context, tx pgx.Tx, builder string) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.signing_keys SET withdrawn_at = mesh.mesh_now() WHERE builder = $1 AND withdrawn_at IS NULL`, builder)
-	if err != nil {
-		return fmt.Errorf("withdraw signing key of builder %s: %w", builder, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "withdraw signing key of builder "+builder,
+		`UPDATE mesh.signing_keys SET withdrawn_at = mesh.mesh_now() WHERE builder = $1 AND withdrawn_at IS NULL`, builder)
 }
 
 // AdoptSigningKey records the public signing key of the installer's temporary builder, and immediately

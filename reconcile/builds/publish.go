@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -138,15 +139,11 @@ WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval OR cancelle
 // republishJobs finds unfinished builds that were sent to the broker more than minAge ago, and queues them to
 // be sent again.
 func (b *Builds) republishJobs(ctx context.Context, c *extension.Context, tx pgx.Tx, minAge time.Duration) error {
-	rows, err := tx.Query(ctx, `
+	lost, err := store.Rows(ctx, tx, pgx.RowTo[string], "requeue build jobs that are missing from the broker", `
 UPDATE mesh.builds SET published_at = NULL
 WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval RETURNING id`, minAge)
 	if err != nil {
-		return fmt.Errorf("requeue build jobs that are missing from the broker: %w", err)
-	}
-	lost, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return fmt.Errorf("requeue build jobs that are missing from the broker: %w", err)
+		return err
 	}
 	return c.Work.EnqueueMany(ctx, tx, workPublish, lost)
 }

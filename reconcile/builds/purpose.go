@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/git/gitref"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -52,11 +53,8 @@ func choosePurpose(ctx context.Context, q inventory.Queryer, job schema.Job, m *
 
 // addPurpose makes a build also serve a second request. A purpose never becomes weaker.
 func addPurpose(ctx context.Context, tx pgx.Tx, id string, added purpose) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.builds SET purpose = $2 WHERE id = $1 AND purpose <> 'push' AND $2 <> 'candidate'`, id, added)
-	if err != nil {
-		return fmt.Errorf("update the purpose of build %s: %w", id, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "update the purpose of build "+id,
+		`UPDATE mesh.builds SET purpose = $2 WHERE id = $1 AND purpose <> 'push' AND $2 <> 'candidate'`, id, added)
 }
 
 // offerCandidate lets the builder reuse an earlier candidate of the job's commit in place of the current manifest, so that a
@@ -86,10 +84,7 @@ func reusesCandidate(ctx context.Context, q inventory.Queryer, result schema.Res
 	if result.Outcome != schema.OutcomeUnchanged {
 		return false, nil
 	}
-	err = q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.builds WHERE module = $1 AND digest = $2 AND purpose = 'candidate' AND outcome = 'built')`,
-		result.Module, result.Digest).Scan(&reuses)
-	if err != nil {
-		return false, fmt.Errorf("look for the build of manifest %s: %w", result.Digest, err)
-	}
-	return reuses, nil
+	return store.Value[bool](ctx, q, "look for the build of manifest "+result.Digest,
+		`SELECT EXISTS (SELECT FROM mesh.builds WHERE module = $1 AND digest = $2 AND purpose = 'candidate' AND outcome = 'built')`,
+		result.Module, result.Digest)
 }

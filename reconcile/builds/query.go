@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -67,15 +68,7 @@ func scanBuild(row pgx.CollectableRow) (api.Build, error) {
 }
 
 func queryBuilds(ctx context.Context, q inventory.Queryer, where string, args ...any) ([]api.Build, error) {
-	rows, err := q.Query(ctx, `SELECT `+buildColumns+` FROM mesh.builds `+where, args...)
-	if err != nil {
-		return nil, fmt.Errorf("query builds: %w", err)
-	}
-	out, err := pgx.CollectRows(rows, scanBuild)
-	if err != nil {
-		return nil, fmt.Errorf("query builds: %w", err)
-	}
-	return out, nil
+	return store.Rows(ctx, q, scanBuild, "query builds", `SELECT `+buildColumns+` FROM mesh.builds `+where, args...)
 }
 
 func listBuilds(ctx context.Context, c *extension.MethodContext, in api.BuildListIn) (api.BuildListOut, error) {

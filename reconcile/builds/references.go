@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -24,11 +25,8 @@ func listRegistryReferences(ctx context.Context, _ *extension.Context, q extensi
 
 // OldestUnfinishedAge returns the time since the oldest unfinished build was requested, or 0 if there is none.
 func OldestUnfinishedAge(ctx context.Context, q extension.Queryer) (age time.Duration, err error) {
-	err = q.QueryRow(ctx, `SELECT coalesce(mesh.mesh_now() - min(requested_at), interval '0') FROM mesh.builds WHERE outcome = ''`).Scan(&age)
-	if err != nil {
-		return 0, fmt.Errorf("find the oldest unfinished build: %w", err)
-	}
-	return age, nil
+	return store.Value[time.Duration](ctx, q, "find the oldest unfinished build",
+		`SELECT coalesce(mesh.mesh_now() - min(requested_at), interval '0') FROM mesh.builds WHERE outcome = ''`)
 }
 
 // RecentReferences returns references to the n newest manifests of each module, and to their artifacts.

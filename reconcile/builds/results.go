@@ -202,17 +202,13 @@ func storeBuildResult(ctx context.Context, tx pgx.Tx, builder string, result sch
 	if result.Manifest != nil {
 		artifacts = result.Manifest.Artifacts
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store the result of build "+result.ID, `
 UPDATE mesh.builds SET outcome = $2, result = $3, log = $4, artifacts = $5, digest = $6, commit = $7, tree = $8,
   module = CASE WHEN $9 <> '' THEN $9 ELSE module END, builder = $10, started_at = $11, ended_at = $12,
   recipe = CASE WHEN $13 <> '' THEN $13 ELSE recipe END, recorded_at = mesh.mesh_now()
 WHERE id = $1`,
 		result.ID, string(result.Outcome), stored, store.SanitizeText(log), artifacts, result.Digest, result.Commit, result.Tree,
 		result.Module, builder, result.Started, result.Ended, recipeHashOfResult(result))
-	if err != nil {
-		return fmt.Errorf("store the result of build %s: %w", result.ID, err)
-	}
-	return nil
 }
 
 func recipeHashOfResult(result schema.Result) string {

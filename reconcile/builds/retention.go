@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -16,19 +17,14 @@ import (
 
 // HoldRequests blocks new build requests until tx ends.
 func HoldRequests(ctx context.Context, tx pgx.Tx) error {
-	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.builds'))`); err != nil {
-		return fmt.Errorf("lock build requests: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "lock build requests", `SELECT pg_advisory_xact_lock(hashtext('mesh.builds'))`)
 }
 
 // LockRequestsShared takes the build request lock in shared mode until tx ends. Call it before recording a
 // build request. It waits while [HoldRequests] holds the lock to block new requests.
 func LockRequestsShared(ctx context.Context, tx pgx.Tx) error {
-	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock_shared(hashtext('mesh.builds'))`); err != nil {
-		return fmt.Errorf("acquire the database lock for recording a build request: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "acquire the database lock for recording a build request",
+		`SELECT pg_advisory_xact_lock_shared(hashtext('mesh.builds'))`)
 }
 
 // ModulesBeingBuilt returns the modules that have an unfinished build, or build output that is not yet in the
@@ -41,16 +37,12 @@ func ModulesBeingBuilt(ctx context.Context, q inventory.Queryer, since time.Time
 	if !since.IsZero() {
 		after = &since
 	}
-	rows, err := q.Query(ctx, `
+	building, err := store.Rows(ctx, q, pgx.RowTo[string], "list builds in progress", `
 WITH picked AS (SELECT module, repository, path FROM mesh.builds WHERE outcome = '' OR recorded_at >= $1)
 SELECT module FROM picked
 UNION SELECT b.module FROM mesh.builds b JOIN picked p ON p.repository = b.repository AND p.path = b.path WHERE b.module <> ''`, after)
 	if err != nil {
-		return nil, fmt.Errorf("list builds in progress: %w", err)
-	}
-	building, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("list builds in progress: %w", err)
+		return nil, err
 	}
 	// Read the pending registry copies only after the running builds. A finishing build can queue a copy of
 	// its artifacts to another registry, which moves its module from the first list to the second. Reading in

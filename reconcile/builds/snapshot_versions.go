@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -121,13 +122,9 @@ func querySnapshotVersions(ctx context.Context, q inventory.Queryer, of api.Snap
 	if supported, err := hasTable(ctx, q, snapshotVersionsTable); !supported {
 		return nil, err
 	}
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[api.Snapshot], "list the snapshots of "+of.Module, `
 SELECT module, $2::text, origin, digest, coalesce(checkout_by, stored_by), stored_at, commit, checkout FROM catalogue.snapshot_versions
 WHERE module = $1 AND `+condition+` ORDER BY stored_at DESC`, append([]any{of.Module, of.Repository}, args...)...)
-	if err != nil {
-		return nil, fmt.Errorf("list the snapshots of %s: %w", of.Module, err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.Snapshot])
 }
 
 // checkSnapshotReplaceable refuses an upload whose client has not compared its directory with the newest snapshot.

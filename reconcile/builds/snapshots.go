@@ -19,6 +19,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -188,14 +189,10 @@ func listSnapshots(ctx context.Context, q inventory.Queryer, module string) ([]a
 	if supported, err := hasTable(ctx, q, snapshotsTable); err != nil || !supported {
 		return []api.Snapshot{}, err
 	}
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[api.Snapshot], "list the snapshots", `
 SELECT module, url, origin, digest, stored_by, stored_at, '', NULL::jsonb FROM catalogue.snapshots s
 JOIN catalogue.repositories r ON NOT r.removed AND r.parent_id IS NULL AND r.url LIKE '%' || $2 || s.module || '.git'
 WHERE $1 IN ('', module) ORDER BY module`, module, strings.ReplaceAll(upload.PathPrefix, "_", `\_`))
-	if err != nil {
-		return nil, fmt.Errorf("list the snapshots: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.Snapshot])
 }
 
 // deleteSnapshot deletes the files of a repository that is no longer watched, if it is a snapshot.
@@ -207,8 +204,5 @@ func deleteSnapshot(ctx context.Context, tx pgx.Tx, url string) error {
 	if watched, err := listSnapshots(ctx, tx, module); err != nil || len(watched) > 0 { // under another URL
 		return err
 	}
-	if _, err := tx.Exec(ctx, `SELECT catalogue.request_remove_snapshot($1)`, module); err != nil {
-		return fmt.Errorf("delete the snapshot of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the snapshot of "+module, `SELECT catalogue.request_remove_snapshot($1)`, module)
 }

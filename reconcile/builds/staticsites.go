@@ -2,9 +2,9 @@ package builds
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/mesh-control/mesh/internal/project/buildrules"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -18,11 +18,7 @@ func waitsForStaticServer(ctx context.Context, q inventory.Queryer, id string) (
 	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
 		return false, err
 	}
-	err := q.QueryRow(ctx, `
+	return store.Value[bool](ctx, q, "check whether build "+id+" is of a static site", `
 SELECT EXISTS (SELECT FROM mesh.builds b JOIN catalogue.sources s ON s.module = b.module AND s.holder, jsonb_each(s.document->'artifacts') artifact
-  WHERE b.id = $1 AND artifact.value->>'language' = $2)`, id, buildrules.Static).Scan(&waits)
-	if err != nil {
-		return false, fmt.Errorf("check whether build %s is of a static site: %w", id, err)
-	}
-	return waits, nil
+  WHERE b.id = $1 AND artifact.value->>'language' = $2)`, id, buildrules.Static)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -49,11 +50,7 @@ func SuspendModule(ctx context.Context, tx pgx.Tx, caller string, in api.ModuleS
 
 // SuspendedModules returns the modules that are suspended individually rather than through their repository.
 func SuspendedModules(ctx context.Context, q inventory.Queryer) ([]string, error) {
-	rows, err := q.Query(ctx, `SELECT module FROM mesh.suspended_modules ORDER BY module`)
-	if err != nil {
-		return nil, fmt.Errorf("read suspended modules: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	return store.Rows(ctx, q, pgx.RowTo[string], "read suspended modules", `SELECT module FROM mesh.suspended_modules ORDER BY module`)
 }
 
 // markSuspendedModules records in f which modules an operator has suspended individually. If a module's

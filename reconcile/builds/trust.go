@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/hint"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -140,11 +141,8 @@ func describeRule(ctx context.Context, q inventory.Queryer, prefix string) (out 
 }
 
 func listSigners(ctx context.Context, q inventory.Queryer) ([]api.ImageSigner, error) {
-	rows, err := q.Query(ctx, `SELECT prefix, fingerprint, public_key FROM mesh.image_signers ORDER BY prefix, fingerprint`)
-	if err != nil {
-		return nil, fmt.Errorf("list the image signers: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.ImageSigner])
+	return store.Rows(ctx, q, pgx.RowToStructByPos[api.ImageSigner], "list the image signers",
+		`SELECT prefix, fingerprint, public_key FROM mesh.image_signers ORDER BY prefix, fingerprint`)
 }
 
 func readTrustRules(ctx context.Context, q inventory.Queryer) (registry.TrustRules, error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -34,12 +35,8 @@ func requestingDeploy(ctx context.Context, c *extension.Context) *parent.Build {
 
 // Confirm exempts builds of a module from [Withdraw]: those with the given IDs, and those that produced a manifest.
 func Confirm(ctx context.Context, tx pgx.Tx, module string, ids []string, manifest string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "confirm the builds of module "+module, `
 UPDATE mesh.builds SET purpose = 'push' WHERE module = $1 AND purpose = 'deploy' AND (id = ANY($2) OR digest = nullif($3, ''))`, module, ids, manifest)
-	if err != nil {
-		return fmt.Errorf("confirm the builds of module %s: %w", module, err)
-	}
-	return nil
 }
 
 // Withdraw turns the unconfirmed builds of a module's deploys into candidates, and restores the manifest that they replaced.
@@ -54,10 +51,8 @@ func Withdraw(ctx context.Context, c *extension.Context, tx pgx.Tx, module strin
 			break
 		}
 	}
-	if _, err := tx.Exec(ctx, `UPDATE mesh.builds SET purpose = 'candidate' WHERE module = $1 AND purpose = 'deploy'`, module); err != nil {
-		return fmt.Errorf("withdraw the builds of module %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "withdraw the builds of module "+module,
+		`UPDATE mesh.builds SET purpose = 'candidate' WHERE module = $1 AND purpose = 'deploy'`, module)
 }
 
 // withdrawCurrent undoes the build of the current manifest, if that is unconfirmed. It confirms the build instead if a push has
@@ -143,10 +138,7 @@ func saveReplaced(ctx context.Context, tx pgx.Tx, id string, current inventory.M
 	if err != nil {
 		return err
 	}
-	if _, err := tx.Exec(ctx, `UPDATE mesh.builds SET replaced = $2 WHERE id = $1`, id, checkpoint); err != nil {
-		return fmt.Errorf("store the manifest that build %s replaces: %w", id, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "store the manifest that build "+id+" replaces", `UPDATE mesh.builds SET replaced = $2 WHERE id = $1`, id, checkpoint)
 }
 
 func restoreToolchainImages(ctx context.Context, tx pgx.Tx, build string) error {

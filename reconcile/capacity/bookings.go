@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -25,17 +26,13 @@ type deviceBooking struct {
 // readDeviceBookings returns a node's booked devices, grouped by the reservation or assignment that holds
 // them. The order must be stable, because it affects the hash of the node's declaration.
 func readDeviceBookings(ctx context.Context, tx pgx.Tx, node string) ([]deviceBooking, error) {
-	rows, err := tx.Query(ctx, `
+	return store.Rows(ctx, tx, pgx.RowToStructByPos[deviceBooking], "list booked devices on node "+node, `
 SELECT coalesce(b.allocation, 'assignment:' || b.module), coalesce(b.module, r.module), d.id, d.class, d.name,
   CASE WHEN d.class = 'mig' THEN coalesce(d.attributes ->> 'files', '') ELSE '' END
 FROM mesh.bookings b JOIN mesh.atoms d ON d.id = b.atom
 LEFT JOIN mesh.allocations l ON l.id = b.allocation LEFT JOIN mesh.reservations r ON r.id = l.reservation
 WHERE b.node = $1 AND d.class <> '' AND (b.module IS NOT NULL OR r.state = 'bound' OR b.starts_at <= mesh.mesh_now())
 ORDER BY r.id, b.module, d.id`, node)
-	if err != nil {
-		return nil, fmt.Errorf("list booked devices on node %s: %w", node, err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[deviceBooking])
 }
 
 // Booked returns the devices that modules and reservations currently hold on node, as a section of the node's
@@ -100,7 +97,7 @@ func transferDevicesToAssignment(ctx context.Context, tx pgx.Tx, r *reservation)
 	if _, err := tx.Exec(ctx, lockNodesSQL, r.nodeNames()); err != nil {
 		return fmt.Errorf("acquire database locks on the nodes booked by reservation %s: %w", r.ID, err)
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "transfer devices from reservation "+r.ID+" to the module's manual assignment", `
 UPDATE mesh.bookings b SET allocation = NULL, module = a.module, ends_at = NULL
 FROM mesh.allocations l, mesh.atoms d, mesh.assignments a
 JOIN mesh.manifests m ON m.module = a.module JOIN mesh.manifest_documents doc ON doc.digest = coalesce(a.pinned, m.digest)
@@ -108,10 +105,6 @@ WHERE l.reservation = $1 AND b.allocation = l.id AND d.id = b.atom AND b.starts_
   AND a.node = b.node AND a.module = $2 AND a.origin <> 'placer'
   AND doc.document -> 'claims' @> jsonb_build_array(jsonb_build_object('device', d.class))
   AND NOT EXISTS (SELECT FROM mesh.bookings later WHERE later.atom = b.atom AND later.starts_at > b.starts_at)`, r.ID, r.Module)
-	if err != nil {
-		return fmt.Errorf("transfer devices from reservation %s to the module's manual assignment: %w", r.ID, err)
-	}
-	return nil
 }
 
 // recomposeNodesWithDeviceClaims retries the booking of devices, such as GPUs. It does so by recomputing the

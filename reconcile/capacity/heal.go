@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -78,13 +79,9 @@ WHERE r.heal AND r.ended_at IS NULL AND l.node = ANY($1) ORDER BY r.priority DES
 
 // clearRecoveredReplicas removes the explanation from replicas that could not move and whose node has returned.
 func clearRecoveredReplicas(ctx context.Context, tx pgx.Tx, lost []string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "clear the failure reason of recovered replicas", `
 UPDATE mesh.reservations SET reason = '' WHERE heal AND ended_at IS NULL AND state = 'bound' AND reason <> '' AND replacement IS NULL
   AND id NOT IN (SELECT reservation FROM mesh.allocations WHERE node = ANY($2)) AND id NOT IN (`+needsRepairSQL+`)`, rescheduleAfter, lost)
-	if err != nil {
-		return fmt.Errorf("clear the failure reason of recovered replicas: %w", err)
-	}
-	return nil
 }
 
 func (c *Capacity) healReplica(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *reservation) error {
@@ -162,12 +159,8 @@ func announceMove(ctx context.Context, ext *extension.Context, tx pgx.Tx, r *res
 // reportLacksModule reports whether a node's last report shows that the module was not deployed there. Replacing such
 // a replica would deploy a placement that nobody has pushed.
 func reportLacksModule(ctx context.Context, tx pgx.Tx, node, module string) (lacks bool, err error) {
-	err = tx.QueryRow(ctx, `
+	return store.Value[bool](ctx, tx, "check whether node "+node+" ran module "+module, `
 SELECT EXISTS (SELECT FROM mesh.reports WHERE node = $1
   AND NOT jsonb_path_exists(body, '$.resources[*].id ? (@ starts with $prefix)', jsonb_build_object('prefix', $2::text)))`,
-		node, module+"/").Scan(&lacks)
-	if err != nil {
-		return false, fmt.Errorf("check whether node %s ran module %s: %w", node, module, err)
-	}
-	return lacks, nil
+		node, module+"/")
 }

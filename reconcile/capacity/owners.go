@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -49,16 +50,12 @@ WHERE state = 'deleted' AND teardown_done_at IS NULL AND tenant IN (SELECT $3 WH
 // RefreshOwners records the current replicas of a module, or of all if it is empty. That covers those that an older controller
 // has placed after a rollback. The caller locks the assignments.
 func RefreshOwners(ctx context.Context, tx pgx.Tx, module string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "record the tenants of replicas", `
 WITH placed AS (SELECT * FROM (`+placedSQL+`) AS replicas WHERE $1 IN ('', module)),
 replaced AS (
   DELETE FROM mesh.module_tenants o USING placed p
   WHERE (o.module, o.node) = (p.module, p.node) AND o.tenant <> p.tenant AND o.tenant IN `+formerOwnersSQL+`)
 INSERT INTO mesh.module_tenants (module, node, tenant) SELECT * FROM placed ON CONFLICT DO NOTHING`, module)
-	if err != nil {
-		return fmt.Errorf("record the tenants of replicas: %w", err)
-	}
-	return nil
 }
 
 // TenantModules returns the sorted modules of which a tenant has or had a replica.
@@ -68,16 +65,12 @@ func TenantModules(ctx context.Context, tx pgx.Tx, tenant string) ([]string, err
 
 // Owners returns all owners of a module, including those whose replicas have yet to start.
 func Owners(ctx context.Context, q extension.Queryer, module string) ([]Owner, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[Owner], "list the tenants of "+module, `
 SELECT node, tenant, false FROM mesh.module_tenants WHERE module = $1
 UNION SELECT node, tenant, true FROM (`+placedSQL+`) AS replicas WHERE module = $1
 UNION SELECT node, '', true FROM mesh.assignments WHERE module = $1 AND origin <> 'placer' AND pool = ''
 UNION SELECT '', tenant, true FROM mesh.pools WHERE archived_at IS NULL AND policy->'modules' ? $1
 UNION SELECT '', tenant, true FROM mesh.reservations WHERE module = $1 AND module <> '' AND ended_at IS NULL ORDER BY 1, 2`, module)
-	if err != nil {
-		return nil, fmt.Errorf("list the tenants of %s: %w", module, err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[Owner])
 }
 
 // DeletedOwner returns the deleted tenant that has left a module behind, or "" if there is none or the module has a current owner.
@@ -103,28 +96,18 @@ SELECT coalesce(min(tenant), '') FROM mesh.module_tenants JOIN mesh.mesh_tenant_
 
 // AddOwner records another owner of a module.
 func AddOwner(ctx context.Context, tx pgx.Tx, module string, owner Owner) error {
-	_, err := tx.Exec(ctx, `INSERT INTO mesh.module_tenants (module, node, tenant) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`, module, owner.Node, owner.Tenant)
-	if err != nil {
-		return fmt.Errorf("record the tenant of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record the tenant of "+module,
+		`INSERT INTO mesh.module_tenants (module, node, tenant) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`, module, owner.Node, owner.Tenant)
 }
 
 // CedeModule removes a tenant from the owners of a module, unless that would leave the module's remaining data without one.
 func CedeModule(ctx context.Context, tx pgx.Tx, module, tenant string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "remove "+tenant+" from the tenants of "+module, `
 DELETE FROM mesh.module_tenants WHERE module = $1 AND tenant = $2 AND EXISTS (SELECT FROM mesh.module_tenants WHERE module = $1 AND tenant <> $2)`,
 		module, tenant)
-	if err != nil {
-		return fmt.Errorf("remove %s from the tenants of %s: %w", tenant, module, err)
-	}
-	return nil
 }
 
 // ForgetOwners keeps a later module of the same name from belonging to this one's tenants.
 func ForgetOwners(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.module_tenants WHERE module = $1`, module); err != nil {
-		return fmt.Errorf("delete the tenants of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the tenants of "+module, `DELETE FROM mesh.module_tenants WHERE module = $1`, module)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -117,11 +118,7 @@ func nodesWithImages(ctx context.Context, tx pgx.Tx, images []string) (map[strin
 
 // queryStrings runs a query that returns one text column.
 func queryStrings(ctx context.Context, tx pgx.Tx, sql string, args ...any) ([]string, error) {
-	rows, err := tx.Query(ctx, sql, args...)
-	if err != nil {
-		return nil, fmt.Errorf("list nodes, pools or reservations: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	return store.Rows(ctx, tx, pgx.RowTo[string], "list nodes, pools or reservations", sql, args...)
 }
 
 // placeReservation books nodes for r, or marks it pending with a reason. excludedNodes maps each node that

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -82,20 +83,15 @@ func refuseModulesOfDeletedTenant(ctx context.Context, tx pgx.Tx, p api.Pool) er
 }
 
 func readPoolChanges(ctx context.Context, q extension.Queryer, node string) ([]poolChange, error) {
-	rows, err := q.Query(ctx, poolChangesSQL, node)
-	if err != nil {
-		return nil, fmt.Errorf("compare the pools' modules with the assignments: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[poolChange])
+	return store.Rows(ctx, q, pgx.RowToStructByPos[poolChange], "compare the pools' modules with the assignments", poolChangesSQL, node)
 }
 
 // reconcilePoolModules changes assignments, and pushes nothing. It runs under [extension.PlaceKind], for which a push waits.
 func (c *Capacity) reconcilePoolModules(ctx context.Context, run *extension.Run) error {
-	var used bool
-	err := run.Store.QueryRow(ctx, `
-SELECT EXISTS (SELECT FROM mesh.pools WHERE policy ? 'modules' OR problems <> '{}') OR EXISTS (SELECT FROM mesh.assignments WHERE pool <> '')`).Scan(&used)
+	used, err := store.Value[bool](ctx, run.Store, "check whether a pool has modules", `
+SELECT EXISTS (SELECT FROM mesh.pools WHERE policy ? 'modules' OR problems <> '{}') OR EXISTS (SELECT FROM mesh.assignments WHERE pool <> '')`)
 	if err != nil {
-		return fmt.Errorf("check whether a pool has modules: %w", err)
+		return err
 	}
 	if !used {
 		return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -295,8 +296,7 @@ UPDATE mesh.reservations SET reason = '' WHERE ended_at IS NULL AND state = 'bou
 	if err != nil {
 		return fmt.Errorf("clear the failure reason of reservations that no longer need repair: %w", err)
 	}
-	var next *time.Time
-	err = tx.QueryRow(ctx, `
+	next, err := store.Value[*time.Time](ctx, tx, "find when the next reservation starts or ends", `
 SELECT least(
   (SELECT min(ends_at) FROM mesh.reservations WHERE ended_at IS NULL AND ends_at > mesh.mesh_now()),
   (SELECT min(starts_at) FROM mesh.reservations WHERE state = 'booked' AND module <> '' AND starts_at > mesh.mesh_now()),
@@ -304,9 +304,9 @@ SELECT least(
     OR EXISTS (SELECT FROM mesh.reservations WHERE ended_at IS NULL
       AND (ends_at <= mesh.mesh_now() OR state = 'booked' AND module <> '' AND starts_at <= mesh.mesh_now()))
     OR EXISTS (SELECT FROM mesh.bookings b JOIN mesh.atoms d ON d.id = b.atom WHERE d.gone_at IS NOT NULL)
-  THEN date_trunc('minute', mesh.mesh_now()) + interval '1 minute' END)`).Scan(&next)
+  THEN date_trunc('minute', mesh.mesh_now()) + interval '1 minute' END)`)
 	if err != nil {
-		return fmt.Errorf("find when the next reservation starts or ends: %w", err)
+		return err
 	}
 	if next == nil {
 		return nil

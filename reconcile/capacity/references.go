@@ -2,10 +2,10 @@ package capacity
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -29,10 +29,6 @@ func listRegistryReferences(ctx context.Context, _ *extension.Context, q extensi
 
 // UnplacedModules returns the modules that have a reservation but are not assigned to any node.
 func (*Capacity) UnplacedModules(ctx context.Context, q extension.Queryer) ([]string, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowTo[string], "list modules that have a reservation but no assignment", `
 SELECT module FROM mesh.reservations WHERE ended_at IS NULL EXCEPT SELECT module FROM mesh.assignments`)
-	if err != nil {
-		return nil, fmt.Errorf("list modules that have a reservation but no assignment: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
 }

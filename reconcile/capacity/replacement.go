@@ -2,11 +2,11 @@ package capacity
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
@@ -40,21 +40,15 @@ func (r *reservation) startReplacement(ctx context.Context, ext *extension.Conte
 
 func (r *reservation) storeReplacement(ctx context.Context, tx pgx.Tx, value *replacement) error {
 	r.replacement = value
-	if _, err := tx.Exec(ctx, `UPDATE mesh.reservations SET replacement = $2 WHERE id = $1`, r.ID, value); err != nil {
-		return fmt.Errorf("store the replacement of a replica of %s: %w", r.Module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "store the replacement of a replica of "+r.Module,
+		`UPDATE mesh.reservations SET replacement = $2 WHERE id = $1`, r.ID, value)
 }
 
 // EndReplacement records the end of a module's release, if the heal policy started it. With retry, the replica moves on.
 func EndReplacement(ctx context.Context, tx pgx.Tx, module, release string, retry bool) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "record the end of release "+release+" for the heal policy", `
 UPDATE mesh.reservations SET replacement = CASE WHEN $3 THEN replacement || '{"failed": true}' END
 WHERE heal AND ended_at IS NULL AND module = $1 AND replacement->>'release' = $2`, module, release, retry)
-	if err != nil {
-		return fmt.Errorf("record the end of release %s for the heal policy: %w", release, err)
-	}
-	return nil
 }
 
 const failedReplacementsSQL = `SELECT id FROM mesh.reservations WHERE heal AND ended_at IS NULL AND replacement @> '{"failed": true}'`

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
@@ -497,12 +498,11 @@ func sameRequirementsIgnoringStart(a, b api.Wanted) bool {
 
 // IsUnplaced reports whether a module has neither an assignment nor a reservation.
 func IsUnplaced(ctx context.Context, q extension.Queryer, module string) (bool, error) {
-	var placed bool
-	err := q.QueryRow(ctx, `
+	placed, err := store.Value[bool](ctx, q, "look up the placement of module "+module, `
 SELECT EXISTS (SELECT FROM mesh.assignments WHERE module = $1)
-  OR EXISTS (SELECT FROM mesh.reservations WHERE module = $1 AND module <> '' AND ended_at IS NULL)`, module).Scan(&placed)
+  OR EXISTS (SELECT FROM mesh.reservations WHERE module = $1 AND module <> '' AND ended_at IS NULL)`, module)
 	if err != nil {
-		return false, fmt.Errorf("look up the placement of module %s: %w", module, err)
+		return false, err
 	}
 	return !placed, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -34,10 +35,7 @@ ON CONFLICT (tenant, at, what) DO UPDATE SET amount = u.amount + excluded.amount
 // recordUsage adds the capacity that a reservation has used so far to its tenant's total. Call it before
 // changing the reservation's allocations.
 func recordUsage(ctx context.Context, tx pgx.Tx, id string) error {
-	if _, err := tx.Exec(ctx, fmt.Sprintf(recordUsageSQL, `id = $1`), id); err != nil {
-		return fmt.Errorf("record capacity usage for reservation %s: %w", id, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record capacity usage for reservation "+id, fmt.Sprintf(recordUsageSQL, `id = $1`), id)
 }
 
 // recordAllUsage is the reconciler that periodically records every active reservation's usage, and publishes the hours

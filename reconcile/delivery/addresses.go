@@ -2,11 +2,11 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -47,7 +47,7 @@ func (m movedReplica) withRunningAddresses() (provisions []schema.Provision, mov
 
 // readMovedReplicas reads the replicas only of the providers whose stored builds differ in an address, which is rare.
 func readMovedReplicas(ctx context.Context, q inventory.Queryer) ([]movedReplica, error) {
-	rows, err := q.Query(ctx, `
+	all, err := store.Rows(ctx, q, pgx.RowToStructByPos[movedReplica], "compare the providers' addresses", `
 WITH candidates AS MATERIALIZED (
   SELECT module FROM mesh.manifest_documents, jsonb_path_query(document, '$.provides[*]') p
   WHERE module = ANY(ARRAY(SELECT module FROM mesh.placed_manifests WHERE document->'provides' <> '[]'))
@@ -61,11 +61,7 @@ WHERE a.module IN (SELECT module FROM candidates) AND desired.digest = coalesce(
   AND running.document->'provides' <> desired.document->'provides'
 ORDER BY 1, 2`)
 	if err != nil {
-		return nil, fmt.Errorf("compare the providers' addresses: %w", err)
-	}
-	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[movedReplica])
-	if err != nil {
-		return nil, fmt.Errorf("compare the providers' addresses: %w", err)
+		return nil, err
 	}
 	return slices.DeleteFunc(all, func(m movedReplica) bool {
 		_, moved := m.withRunningAddresses()

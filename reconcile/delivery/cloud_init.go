@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -78,12 +79,11 @@ func warnAboutMissingAgents(ctx context.Context, q inventory.Queryer, pushes []a
 			applied = append(applied, push.Node)
 		}
 	}
-	var sections map[string]json.RawMessage
-	err := q.QueryRow(ctx, `
+	sections, err := store.Value[map[string]json.RawMessage](ctx, q, "list the VMs without an agent", `
 SELECT coalesce(jsonb_object_agg(node, body->'inventory'->$2::text), '{}') FROM mesh.reports
-WHERE node IN (SELECT unnest($1::text[])) AND body->'inventory' ? $2::text`, applied, vm.InventoryNoAgent).Scan(&sections)
+WHERE node IN (SELECT unnest($1::text[])) AND body->'inventory' ? $2::text`, applied, vm.InventoryNoAgent)
 	if err != nil {
-		return fmt.Errorf("list the VMs without an agent: %w", err)
+		return err
 	}
 	for i, push := range pushes {
 		for _, resource := range decodeVMsWithoutAgent(sections[push.Node]) {

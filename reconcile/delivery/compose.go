@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -212,11 +213,8 @@ func composeAgainstLastPush(ctx context.Context, tx pgx.Tx, input compose.Input)
 
 // NodesWithBlockedModules returns those of the nodes whose composition depends on their last push.
 func NodesWithBlockedModules(ctx context.Context, q inventory.Queryer, nodes []string) (blocked []string, err error) {
-	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM mesh.node_state WHERE node IN (SELECT unnest($1::text[])) AND blocked <> '[]')`, nodes).Scan(&blocked)
-	if err != nil {
-		return nil, fmt.Errorf("list the nodes that hold a module back: %w", err)
-	}
-	return blocked, nil
+	return store.Value[[]string](ctx, q, "list the nodes that hold a module back",
+		`SELECT ARRAY(SELECT node FROM mesh.node_state WHERE node IN (SELECT unnest($1::text[])) AND blocked <> '[]')`, nodes)
 }
 
 // LastPushed returns the last declaration pushed to a node, or nil if there is none.

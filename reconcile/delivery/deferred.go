@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -14,26 +15,19 @@ import (
 
 // ReserveGenerations returns, by node, the generations by which clients watch a push. They need not know about releases.
 func ReserveGenerations(ctx context.Context, tx pgx.Tx, nodes []string, release int64) (reserved map[string]int64, err error) {
-	err = tx.QueryRow(ctx, `
+	return store.Value[map[string]int64](ctx, tx, fmt.Sprintf("reserve the generations of push %d", release), `
 WITH locked AS (SELECT node, pushed FROM mesh.node_state WHERE node = ANY($1) ORDER BY node COLLATE "C" FOR UPDATE),
 added AS (
   INSERT INTO mesh.deferred_pushes (node, reserved, release, message)
   SELECT s.node, 1 + greatest(s.pushed, r.seen, (SELECT max(reserved) FROM mesh.deferred_pushes WHERE node = s.node)), $2, 'queued'
   FROM locked s LEFT JOIN mesh.reports r USING (node) RETURNING node, reserved)
-SELECT jsonb_object_agg(node, reserved) FROM added`, nodes, release).Scan(&reserved)
-	if err != nil {
-		return nil, fmt.Errorf("reserve the generations of push %d: %w", release, err)
-	}
-	return reserved, nil
+SELECT jsonb_object_agg(node, reserved) FROM added`, nodes, release)
 }
 
 // RecordPushFailures stores, by node, the results that clients get in place of the nodes' own reports.
 func RecordPushFailures(ctx context.Context, tx pgx.Tx, release int64, failures map[string]api.NodePush) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.deferred_pushes SET failure = $2::jsonb->node WHERE release = $1 AND $2::jsonb ? node`, release, failures)
-	if err != nil {
-		return fmt.Errorf("record the failures of push %d: %w", release, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, fmt.Sprintf("record the failures of push %d", release),
+		`UPDATE mesh.deferred_pushes SET failure = $2::jsonb->node WHERE release = $1 AND $2::jsonb ? node`, release, failures)
 }
 
 // UpdateDeferredPush shows a release's progress to the clients that watch its push.
@@ -59,13 +53,9 @@ type deferredPush struct {
 // readDeferredPushes returns, by node, the pushes that reserved the given generations.
 func readDeferredPushes(ctx context.Context, q inventory.Queryer, generations map[string]int64) (all map[string]deferredPush, err error) {
 	nodes, reserved := splitGenerations(generations)
-	err = q.QueryRow(ctx, `
+	return store.Value[map[string]deferredPush](ctx, q, "look up deferred pushes", `
 SELECT coalesce(jsonb_object_agg(node, to_jsonb(p)), '{}') FROM mesh.deferred_pushes p
-WHERE (node, reserved) IN (SELECT * FROM unnest($1::text[], $2::bigint[]))`, nodes, reserved).Scan(&all)
-	if err != nil {
-		return nil, fmt.Errorf("look up deferred pushes: %w", err)
-	}
-	return all, nil
+WHERE (node, reserved) IN (SELECT * FROM unnest($1::text[], $2::bigint[]))`, nodes, reserved)
 }
 
 // watchedPushStatus is like pushStatus, but follows the deferred push that reserved the generation, unless that is zero.

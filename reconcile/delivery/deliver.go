@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -69,15 +70,11 @@ WHERE n.name = $1 AND acknowledged_at IS NULL AND `+inventory.ClonesColumn()+` I
 // within resendAfter.
 func (d *Delivery) resendUnacknowledged(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		rows, err := tx.Query(ctx, `
+		nodes, err := store.Rows(ctx, tx, pgx.RowTo[string], "list nodes with unacknowledged declarations", `
 SELECT DISTINCT node FROM mesh.declarations
 WHERE acknowledged_at IS NULL AND coalesce(published_at, pushed_at) < mesh.mesh_now() - $1::interval`, resendAfter)
 		if err != nil {
-			return fmt.Errorf("list nodes with unacknowledged declarations: %w", err)
-		}
-		nodes, err := pgx.CollectRows(rows, pgx.RowTo[string])
-		if err != nil {
-			return fmt.Errorf("list nodes with unacknowledged declarations: %w", err)
+			return err
 		}
 		return run.Work.EnqueueMany(ctx, tx, workDeliver, nodes)
 	})

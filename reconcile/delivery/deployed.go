@@ -2,9 +2,9 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -13,18 +13,14 @@ import (
 // DeployedManifest returns the digest of the newest manifest of a module that a node runs. If it runs nowhere, that is
 // the last one that ran, or "". A deleted module of the same name does not count.
 func DeployedManifest(ctx context.Context, q inventory.Queryer, module string) (digest string, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[string](ctx, q, "look up the deployed manifest of module "+module, `
 SELECT coalesce(
   (SELECT digest FROM mesh.manifest_documents WHERE module = $1 AND digest IN (
     SELECT body->'inventory'->$2::text->>$1::text FROM mesh.reports JOIN mesh.assignments a USING (node) WHERE a.module = $1)
    ORDER BY recorded_at DESC LIMIT 1),
   (SELECT digest FROM mesh.declarations JOIN mesh.manifest_documents m ON m.module = $1 AND digest = body->'modules'->>$1::text
    WHERE outcome = 'applied' AND pushed_at >= (SELECT first_recorded_at FROM mesh.manifests WHERE module = $1)
-   ORDER BY pushed_at DESC, generation DESC LIMIT 1), '')`, module, schema.InventoryReleases).Scan(&digest)
-	if err != nil {
-		return "", fmt.Errorf("look up the deployed manifest of module %s: %w", module, err)
-	}
-	return digest, nil
+   ORDER BY pushed_at DESC, generation DESC LIMIT 1), '')`, module, schema.InventoryReleases)
 }
 
 // PushedVersions returns the version of each module in a node's last push, for [Delivery.ComposeDraft]. The first release did not

@@ -2,9 +2,9 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -12,10 +12,10 @@ import (
 // publishHeldBack publishes one event for each module that a push has held back, also on the nodes that the client has left out for that
 // reason. It omits the holds that end by themselves, and those whose cause has an event of its own.
 func publishHeldBack(ctx context.Context, c *extension.MethodContext, results []api.NodePush) error {
-	var all []api.Blocked
-	err := c.Tx.QueryRow(ctx, `SELECT jsonb_agg(DISTINCT b) FROM mesh.node_state, jsonb_array_elements(blocked) b WHERE blocked <> '[]'`).Scan(&all)
+	all, err := store.Value[[]api.Blocked](ctx, c.Tx, "list the modules that are held back",
+		`SELECT jsonb_agg(DISTINCT b) FROM mesh.node_state, jsonb_array_elements(blocked) b WHERE blocked <> '[]'`)
 	if err != nil {
-		return fmt.Errorf("list the modules that are held back: %w", err)
+		return err
 	}
 	for _, result := range results {
 		all = append(all, result.Blocked...)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery/internal/volumes"
@@ -28,12 +29,11 @@ type volumeChange struct {
 
 // readVolumeChanges compares what nodes run with next, which holds manifest digests by node and module.
 func readVolumeChanges(ctx context.Context, q inventory.Queryer, last map[string]Pushed, next map[string]map[string]string) ([]volumeChange, error) {
-	var reported map[string]json.RawMessage
-	err := q.QueryRow(ctx, `
+	reported, err := store.Value[map[string]json.RawMessage](ctx, q, "list the nodes' volumes", `
 SELECT jsonb_object_agg(node, list) FROM mesh.reports, jsonb_extract_path(body, 'inventory', $2) list WHERE node = ANY($1) AND list <> '[]'`,
-		slices.Collect(maps.Keys(next)), schema.InventoryVolumes).Scan(&reported)
+		slices.Collect(maps.Keys(next)), schema.InventoryVolumes)
 	if err != nil {
-		return nil, fmt.Errorf("list the nodes' volumes: %w", err)
+		return nil, err
 	}
 	var changes []volumeChange
 	var digests []string

@@ -2,10 +2,10 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -127,14 +127,13 @@ func (in pushInputs) holdsBack(module string, nodes []string, retry bool) (bool,
 
 // holdReplacedModules holds back the removal of each module whose successor is held back to protect its data, or has failed.
 func (s pushScope) holdReplacedModules(ctx context.Context, q inventory.Queryer, retry bool) error {
-	var successors []string
-	err := q.QueryRow(ctx, `
+	successors, err := store.Value[[]string](ctx, q, "list the new modules that are held back", `
 SELECT ARRAY(SELECT b->>'module' FROM mesh.node_state, jsonb_array_elements(blocked) b WHERE blocked <> '[]' AND b->>'reason' = $1
   UNION SELECT module FROM mesh.rejected_versions r JOIN mesh.node_state s USING (node)
   WHERE NOT $2 AND s.pushed > 0 AND NOT EXISTS (SELECT FROM mesh.replicas WHERE (node, module) = (r.node, r.module)))`,
-		compose.DataElsewhere, retry).Scan(&successors)
+		compose.DataElsewhere, retry)
 	if err != nil {
-		return fmt.Errorf("list the new modules that are held back: %w", err)
+		return err
 	}
 	if len(successors) == 0 {
 		return nil

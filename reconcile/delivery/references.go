@@ -2,10 +2,10 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -39,11 +39,7 @@ func listRegistryReferences(ctx context.Context, _ *extension.Context, q extensi
 // NodesUsingRegistry returns the nodes whose last applied declaration points to the registry at url. It
 // implements [extension.Declarations].
 func (*Delivery) NodesUsingRegistry(ctx context.Context, q extension.Queryer, url string) ([]string, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowTo[string], "list nodes using registry "+url, `
 SELECT r.node FROM mesh.reports r JOIN mesh.declarations d ON (d.node, d.epoch, d.generation) = (r.node, r.epoch, r.applied)
 WHERE d.body #>> '{host,config,artifact-store,url}' = $1 ORDER BY r.node`, url)
-	if err != nil {
-		return nil, fmt.Errorf("list nodes using registry %s: %w", url, err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -48,11 +49,8 @@ func ForgetRejections(ctx context.Context, tx pgx.Tx, modules ...string) error {
 // WidenRejection holds a module's failed version back from a node whatever its resources are. Call it when a replica is
 // added, removed, stopped or started: the new login or the missing containers would otherwise count as a correction.
 func WidenRejection(ctx context.Context, tx pgx.Tx, module, node string) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.rejected_versions SET content = '' WHERE module = $1 AND node = $2 AND version <> ''`, module, node)
-	if err != nil {
-		return fmt.Errorf("update the failed release of module %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "update the failed release of module "+module,
+		`UPDATE mesh.rejected_versions SET content = '' WHERE module = $1 AND node = $2 AND version <> ''`, module, node)
 }
 
 // rejection is a row of mesh.rejected_versions.

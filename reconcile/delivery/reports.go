@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/errorrate"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -28,15 +29,11 @@ UPDATE mesh.declarations SET acknowledged_at = NULL, published_at = mesh.mesh_no
 // requests. An excerpt has only those resources, and the parts of the inventory that explain them.
 func ReadTrouble(ctx context.Context, q inventory.Queryer, nodes []string) (reports map[string]schema.Report, _ error) {
 	sections := []string{schema.InventoryModules, schema.InventoryFaults, schema.InventoryVolumes, errorrate.InventoryKey}
-	err := q.QueryRow(ctx, `
+	return store.Value[map[string]schema.Report](ctx, q, "read the failures that nodes have reported", `
 SELECT jsonb_object_agg(node, jsonb_build_object('resources', resources, 'inventory',
   (SELECT jsonb_object_agg(key, body->'inventory'->key) FROM unnest($2::text[]) key WHERE body->'inventory' ? key)))
 FROM mesh.reports,
   jsonb_path_query_array(body, '$.resources[*] ? (@.phase == "failing" || @.phase == "failed" || @.phase == "starting" || @.restarts > 0)') resources
 WHERE node = ANY($1) AND (resources <> '[]' OR body @? '$.inventory.`+errorrate.InventoryKey+`.* ? (exists(@.verdict) || exists(@.outage))')`,
-		nodes, sections).Scan(&reports)
-	if err != nil {
-		return nil, fmt.Errorf("read the failures that nodes have reported: %w", err)
-	}
-	return reports, nil
+		nodes, sections)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -89,8 +90,5 @@ func markNodesBehind(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ ext
 	if err != nil {
 		return fmt.Errorf("mark nodes as needing a push after the restore: %w", err)
 	}
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.deferred_pushes`); err != nil {
-		return fmt.Errorf("drop the pushes that were waiting at the backup: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "drop the pushes that were waiting at the backup", `DELETE FROM mesh.deferred_pushes`)
 }

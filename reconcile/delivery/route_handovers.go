@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
@@ -20,12 +21,11 @@ import (
 type routeContest []string
 
 func readRouteContest(ctx context.Context, q inventory.Queryer) (routeContest, error) {
-	var nodes []string
-	err := q.QueryRow(ctx, `
+	nodes, err := store.Value[[]string](ctx, q, "list the nodes that wait for a host name", `
 SELECT ARRAY(SELECT node FROM mesh.node_state WHERE blocked <> '[]' AND blocked @> jsonb_build_array(jsonb_build_object('reason', $1::text))
-  UNION SELECT node FROM mesh.route_handovers)`, compose.HostNameTaken).Scan(&nodes)
+  UNION SELECT node FROM mesh.route_handovers)`, compose.HostNameTaken)
 	if err != nil {
-		return nil, fmt.Errorf("list the nodes that wait for a host name: %w", err)
+		return nil, err
 	}
 	return nodes, nil
 }
@@ -68,14 +68,13 @@ func (nodes routeContest) record(ctx context.Context, tx pgx.Tx, mesh compose.Me
 	if len(others) == 0 {
 		return nil, nil
 	}
-	var affects bool
-	err := tx.QueryRow(ctx, `
+	affects, err := store.Value[bool](ctx, tx, "find the routes that node "+d.Node+" drops", `
 SELECT NOT EXISTS (SELECT FROM mesh.node_state WHERE node = $1 AND hash = $2) AND EXISTS (
   SELECT FROM mesh.routes WHERE node = $1 AND (module IN (SELECT holder FROM mesh.route_handovers)
     OR (module, host, path) NOT IN (SELECT c->>'Module', c->>'Host', c->>'Path' FROM jsonb_array_elements($3) c)))`,
-		d.Node, d.Hash, hostnames.Claims(d.Resources)).Scan(&affects)
+		d.Node, d.Hash, hostnames.Claims(d.Resources))
 	if err != nil {
-		return nil, fmt.Errorf("find the routes that node %s drops: %w", d.Node, err)
+		return nil, err
 	}
 	if !affects {
 		return nil, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
@@ -201,7 +202,7 @@ func readProgress(ctx context.Context, q inventory.Queryer, last []Pushed, relea
 	for i, p := range last {
 		nodes[i], generations[i], hashes[i] = p.Node, p.Generation, p.Hash
 	}
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[nodeProgress], "choose the nodes' next generations", `
 SELECT coalesce(r.seen, 0),
   coalesce(r.seen = l.generation AND r.outcome IN ('failed', 'rolled-back') OR (r.body->>'refused')::bigint = l.generation
     OR r.applied = l.generation AND r.applied_hash NOT IN ('', l.hash), false),
@@ -209,8 +210,4 @@ SELECT coalesce(r.seen, 0),
   1 + greatest(s.pushed, r.seen, (SELECT max(reserved) FROM mesh.deferred_pushes WHERE node = l.node AND release <> $4))
 FROM unnest($1::text[], $2::bigint[], $3::text[]) WITH ORDINALITY AS l (node, generation, hash, position)
 LEFT JOIN mesh.node_state s USING (node) LEFT JOIN mesh.reports r USING (node) ORDER BY position`, nodes, generations, hashes, release)
-	if err != nil {
-		return nil, fmt.Errorf("choose the nodes' next generations: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[nodeProgress])
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
@@ -58,10 +59,10 @@ func (p *pushPlanner) nodesThatReceivedModule(ctx context.Context, module string
 	if nodes, ok := p.pastNodes[module]; ok {
 		return nodes, nil
 	}
-	var nodes []string
-	err := p.q.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT node FROM mesh.declarations WHERE body->'modules' ? $1 ORDER BY node)`, module).Scan(&nodes)
+	nodes, err := store.Value[[]string](ctx, p.q, "list nodes that module "+module+" was pushed to",
+		`SELECT ARRAY(SELECT DISTINCT node FROM mesh.declarations WHERE body->'modules' ? $1 ORDER BY node)`, module)
 	if err != nil {
-		return nil, fmt.Errorf("list nodes that module %s was pushed to: %w", module, err)
+		return nil, err
 	}
 	if p.pastNodes == nil {
 		p.pastNodes = map[string][]string{}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -29,12 +30,8 @@ func setNodeSuspended(ctx context.Context, tx pgx.Tx, caller string, in api.Node
 	if err := inventory.CheckReason(in.Reason); err != nil {
 		return err
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "suspend pushes to node "+in.Node, `
 INSERT INTO mesh.suspended_nodes (node, reason, suspended_by) VALUES ($1, $2, $3)
 ON CONFLICT (node) DO UPDATE SET reason = excluded.reason, suspended_by = excluded.suspended_by, suspended_at = excluded.suspended_at`,
 		in.Node, in.Reason, caller)
-	if err != nil {
-		return fmt.Errorf("suspend pushes to node %s: %w", in.Node, err)
-	}
-	return nil
 }

@@ -2,9 +2,9 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -18,13 +18,9 @@ type Unchanged map[string][]string
 
 // ReadUnchanged returns the [Unchanged] modules of some nodes.
 func ReadUnchanged(ctx context.Context, q inventory.Queryer, nodes []string) (unchanged Unchanged, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[Unchanged](ctx, q, "compare the pushes since the nodes' last reports", `
 SELECT jsonb_object_agg(r.node, `+unchangedSQL+`) FROM mesh.reports r JOIN mesh.node_state s ON s.node = r.node
-WHERE r.node = ANY($1)`, nodes).Scan(&unchanged)
-	if err != nil {
-		return nil, fmt.Errorf("compare the pushes since the nodes' last reports: %w", err)
-	}
-	return unchanged, nil
+WHERE r.node = ANY($1)`, nodes)
 }
 
 // StillApplied reports whether a node has applied a module, and has yet to confirm only pushes of other modules.

@@ -2,10 +2,10 @@ package dispatch
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -28,27 +28,20 @@ func (d *Dispatch) CreateBatch(ctx context.Context, tx pgx.Tx, b extension.Batch
 
 // ReleaseBatch queues the commands of an approved batch for delivery.
 func (d *Dispatch) ReleaseBatch(ctx context.Context, tx pgx.Tx, id string) error {
-	rows, err := tx.Query(ctx, `UPDATE mesh.commands SET state = $2, note = '' WHERE batch = $1 AND state = $3 RETURNING node`,
+	nodes, err := store.Rows(ctx, tx, pgx.RowTo[string], "queue the commands in approved batch "+id,
+		`UPDATE mesh.commands SET state = $2, note = '' WHERE batch = $1 AND state = $3 RETURNING node`,
 		id, command.StatePending, command.StateHeld)
 	if err != nil {
-		return fmt.Errorf("queue the commands in approved batch %s: %w", id, err)
-	}
-	nodes, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return fmt.Errorf("queue the commands in approved batch %s: %w", id, err)
+		return err
 	}
 	return d.host.Work.EnqueueMany(ctx, tx, workDeliver, nodes)
 }
 
 // CancelBatch cancels a batch's commands that are still waiting for approval.
 func (d *Dispatch) CancelBatch(ctx context.Context, tx pgx.Tx, id, reason string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "cancel batch "+id, `
 UPDATE mesh.commands SET state = $2, message = $3, ended_at = mesh.mesh_now(), payload = NULL, note = '' WHERE batch = $1 AND state = $4`,
 		id, command.StateCancelled, reason, command.StateHeld)
-	if err != nil {
-		return fmt.Errorf("cancel batch %s: %w", id, err)
-	}
-	return nil
 }
 
 // createPruneBatch queues a batch of commands that delete unused artifacts, one command per node. Pruning is

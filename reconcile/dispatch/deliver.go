@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -84,11 +85,11 @@ var errNotPending = errors.New("the command is no longer pending")
 //
 // It does not lock the row: a cancellation and a database connection would then wait for as long as the broker does.
 func checkStillPending(ctx context.Context, c *extension.Context, id string) error {
-	var pending bool
-	err := c.Store.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.commands WHERE id = $1 AND state = $2 AND not_after > mesh.mesh_now())`,
-		id, command.StatePending).Scan(&pending)
+	pending, err := store.Value[bool](ctx, c.Store, "read the state of command "+id,
+		`SELECT EXISTS (SELECT FROM mesh.commands WHERE id = $1 AND state = $2 AND not_after > mesh.mesh_now())`,
+		id, command.StatePending)
 	if err != nil {
-		return fmt.Errorf("read the state of command %s: %w", id, err)
+		return err
 	}
 	if !pending {
 		return errNotPending

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -61,13 +62,9 @@ func FindContainer(ctx context.Context, q extension.Queryer, t api.Target) (node
 
 // DeclaredResource returns a resource of a node's last pushed declaration, or the zero value if it has none with that ID.
 func DeclaredResource(ctx context.Context, q extension.Queryer, node, id string) (resource schema.Resource, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[schema.Resource](ctx, q, "read the definition of "+id+" on "+node, `
 SELECT coalesce((SELECT r FROM (SELECT body FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1) d,
-  jsonb_array_elements(d.body->'resources') r WHERE r->>'id' = $2 LIMIT 1), '{}')`, node, id).Scan(&resource)
-	if err != nil {
-		return resource, fmt.Errorf("read the definition of %s on %s: %w", id, node, err)
-	}
-	return resource, nil
+  jsonb_array_elements(d.body->'resources') r WHERE r->>'id' = $2 LIMIT 1), '{}')`, node, id)
 }
 
 // FindResource is like [FindContainer], but also accepts a service if no container matches.
@@ -98,15 +95,14 @@ func findPreferredResources(ctx context.Context, q extension.Queryer, t api.Targ
 	if len(found) > 1 || len(containers) < 2 {
 		return found, nil
 	}
-	var serving []string
-	err = q.QueryRow(ctx, `
+	serving, err := store.Value[[]string](ctx, q, "find the main container of "+t.Module, `
 SELECT array_agg(r->>'id') FROM (SELECT body FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1) d,
   jsonb_array_elements(d.body->'resources') r
 WHERE r->>'id' = ANY($2) AND r->'labels'->$3::text IS NULL
   AND (r->'routes'->0 IS NOT NULL OR (r->>'id' LIKE '%/server' AND r->'ports'->0 IS NOT NULL))`,
-		found[0].Node, resourceIDs(containers), schema.LabelCopyOf).Scan(&serving)
+		found[0].Node, resourceIDs(containers), schema.LabelCopyOf)
 	if err != nil {
-		return nil, fmt.Errorf("find the main container of %s: %w", t.Module, err)
+		return nil, err
 	}
 	if len(serving) == 1 {
 		found[0].Resources = slices.DeleteFunc(containers, func(r api.RunningResource) bool { return r.ID != serving[0] })

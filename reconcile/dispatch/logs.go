@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -106,30 +107,22 @@ func (d *Dispatch) selectConsoles(ctx context.Context, q extension.Queryer, in a
 // findUnsearchedNodes returns the nodes that the module has left during the period, at most 30 days ago. Unless the request names a
 // node, it adds those that still have the module.
 func findUnsearchedNodes(ctx context.Context, q inventory.Queryer, in api.ResourceLogsIn) (nodes []string, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[[]string](ctx, q, "find the nodes that have run "+in.Module, `
 SELECT ARRAY(SELECT node FROM (
   SELECT node, assignments, lead(pushed_at, 1, 'infinity') OVER (PARTITION BY node ORDER BY epoch, generation) AS replaced FROM mesh.declarations) d
   WHERE replaced > greatest($2::timestamptz, now() - interval '30 days') AND assignments @> jsonb_build_array(jsonb_build_object('module', $1::text))
-  GROUP BY node HAVING $3 = '' OR isfinite(max(replaced)) ORDER BY node)`, in.Module, in.Since, in.Node).Scan(&nodes)
-	if err != nil {
-		return nil, fmt.Errorf("find the nodes that have run %s: %w", in.Module, err)
-	}
-	return nodes, nil
+  GROUP BY node HAVING $3 = '' OR isfinite(max(replaced)) ORDER BY node)`, in.Module, in.Since, in.Node)
 }
 
 // findArchiveNodes returns the nodes with a log archive whose declaration has the module, after skipping the newest ones. It
 // omits those on which the target is a job or another resource without a log.
 func findArchiveNodes(ctx context.Context, q inventory.Queryer, t api.Target, skip int) (nodes []string, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[[]string](ctx, q, "find the nodes that store logs of "+t.Module, `
 SELECT ARRAY(SELECT name FROM mesh.nodes n WHERE $1 IN ('', name) AND to_jsonb(capabilities) ? $3 AND (
   SELECT body->'modules' ? $2 AND NOT EXISTS (
     SELECT FROM jsonb_array_elements(body->'resources') r WHERE r->>'id' = $4 AND r->>'type' NOT IN ('container', 'service'))
   FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC OFFSET $5 LIMIT 1))`,
-		t.Node, t.Module, command.CapabilityLogArchive, t.Module+"/"+t.Resource, skip).Scan(&nodes)
-	if err != nil {
-		return nil, fmt.Errorf("find the nodes that store logs of %s: %w", t.Module, err)
-	}
-	return nodes, nil
+		t.Node, t.Module, command.CapabilityLogArchive, t.Module+"/"+t.Resource, skip)
 }
 
 // selectLogArchives returns, by node, the stored logs that a request covers. That is none unless it is a search, or the

@@ -67,13 +67,9 @@ func (d *Dispatch) Cancel(ctx context.Context, tx pgx.Tx, id string) error {
 // cancelCommands cancels the unfinished commands with the given IDs. If requester is not empty, it cancels
 // only that operator's commands.
 func cancelCommands(ctx context.Context, tx pgx.Tx, ids []string, requester string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "cancel commands", `
 UPDATE mesh.commands SET state = $3, ended_at = mesh.mesh_now(), payload = NULL
 WHERE id = ANY($1) AND ended_at IS NULL AND ($2 = '' OR asked_by = $2)`, ids, requester, command.StateCancelled)
-	if err != nil {
-		return fmt.Errorf("cancel commands: %w", err)
-	}
-	return nil
 }
 
 // commandOutcome is the final state and result of a command.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -26,15 +27,11 @@ func (d *Dispatch) sweepCommands(ctx context.Context, run *extension.Run, _ stri
 		if err := expireOverdueCommands(ctx, run.Context, tx); err != nil {
 			return err
 		}
-		rows, err := tx.Query(ctx, `
+		nodes, err := store.Rows(ctx, tx, pgx.RowTo[string], "requeue commands that were sent to a node but not acknowledged", `
 UPDATE mesh.commands SET state = $1 WHERE state = $2 AND sent_at < mesh.mesh_now() - $3::interval RETURNING node`,
 			command.StatePending, command.StateSent, responseGrace)
 		if err != nil {
-			return fmt.Errorf("requeue commands that were sent to a node but not acknowledged: %w", err)
-		}
-		nodes, err := pgx.CollectRows(rows, pgx.RowTo[string])
-		if err != nil {
-			return fmt.Errorf("requeue commands that no host accepted: %w", err)
+			return err
 		}
 		if err := run.Work.EnqueueMany(ctx, tx, workDeliver, nodes); err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -103,12 +104,9 @@ func hostsSharePaths(ctx context.Context, q extension.Queryer, module string) (s
 	for _, a := range assignments {
 		nodes = append(nodes, a.Node)
 	}
-	err = q.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM mesh.reports WHERE node = ANY($1) AND NOT body->'capabilities' ? $2)`,
-		nodes, schema.CapabilitySharedPaths).Scan(&share)
-	if err != nil {
-		return false, fmt.Errorf("read the capabilities of the hosts of %s: %w", module, err)
-	}
-	return share, nil
+	return store.Value[bool](ctx, q, "read the capabilities of the hosts of "+module,
+		`SELECT NOT EXISTS (SELECT FROM mesh.reports WHERE node = ANY($1) AND NOT body->'capabilities' ? $2)`,
+		nodes, schema.CapabilitySharedPaths)
 }
 
 func checkPathRule(container schema.Resource, rule api.PathRule) error {

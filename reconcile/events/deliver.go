@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -46,15 +47,11 @@ type delivery struct {
 func (e *events) deliverEvents(ctx context.Context, run *extension.Run, key string) (string, error) {
 	if key == periodicKey {
 		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-			rows, err := tx.Query(ctx, `
+			webhooks, err := store.Rows(ctx, tx, pgx.RowTo[string], "list webhooks that have events ready to send", `
 SELECT id FROM mesh.webhooks w WHERE `+isDue+`
 AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dead AND `+isDue+`)`)
 			if err != nil {
-				return fmt.Errorf("list webhooks that have events ready to send: %w", err)
-			}
-			webhooks, err := pgx.CollectRows(rows, pgx.RowTo[string])
-			if err != nil {
-				return fmt.Errorf("list webhooks with due events: %w", err)
+				return err
 			}
 			return run.Work.EnqueueMany(ctx, tx, workDeliver, webhooks)
 		})

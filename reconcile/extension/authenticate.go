@@ -63,13 +63,9 @@ func TokenHash(token string) []byte {
 
 // PutOperator creates an operator with all permissions, or replaces the token of an existing operator.
 func PutOperator(ctx context.Context, tx pgx.Tx, name, token string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "create or update operator "+name, `
 INSERT INTO mesh.operators (name, token_sha256) VALUES ($1, $2)
 ON CONFLICT (name) DO UPDATE SET token_sha256 = EXCLUDED.token_sha256`, name, TokenHash(token))
-	if err != nil {
-		return fmt.Errorf("create or update operator %s: %w", name, err)
-	}
-	return nil
 }
 
 // Allows reports whether one of the caller's permission patterns matches action. In a pattern such as
@@ -119,36 +115,22 @@ func LockOperatorToken(ctx context.Context, tx pgx.Tx, name string, tokenHash []
 
 // SetOperatorToken replaces an operator's token and its expiry.
 func SetOperatorToken(ctx context.Context, tx pgx.Tx, name, token string, expires *time.Time) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "replace the token for operator "+name, `
 UPDATE mesh.operators SET token_sha256 = $2, expires = $3, renewed = CASE WHEN expires = $3 THEN renewed ELSE mesh.mesh_now() END WHERE name = $1`,
 		name, TokenHash(token), expires)
-	if err != nil {
-		return fmt.Errorf("replace the token for operator %s: %w", name, err)
-	}
-	return nil
 }
 
 // RemoveOperator deletes an operator, which invalidates its token.
 func RemoveOperator(ctx context.Context, tx pgx.Tx, name string) error {
-	_, err := tx.Exec(ctx, `DELETE FROM mesh.operators WHERE name = $1`, name)
-	if err != nil {
-		return fmt.Errorf("remove operator %s: %w", name, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "remove operator "+name, `DELETE FROM mesh.operators WHERE name = $1`, name)
 }
 
 // SetOperatorExpiry changes when an operator's token expires, without replacing the token.
 func SetOperatorExpiry(ctx context.Context, tx pgx.Tx, name string, expires time.Time) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.operators SET expires = $2 WHERE name = $1`, name, expires); err != nil {
-		return fmt.Errorf("set the expiry of operator %s: %w", name, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "set the expiry of operator "+name, `UPDATE mesh.operators SET expires = $2 WHERE name = $1`, name, expires)
 }
 
 // RevokeAllTokens gives every operator a token that nobody knows. That also ends their passwords, sign-ins and links.
 func RevokeAllTokens(ctx context.Context, tx pgx.Tx) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.operators SET token_sha256 = sha256(uuid_send(gen_random_uuid()))`); err != nil {
-		return fmt.Errorf("revoke the operators' tokens: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "revoke the operators' tokens", `UPDATE mesh.operators SET token_sha256 = sha256(uuid_send(gen_random_uuid()))`)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -28,20 +29,16 @@ func (p authzWriter) Upsert(ctx context.Context, tx pgx.Tx, resources ...Project
 			labels[i] = map[string]string{}
 		}
 	}
-	rows, err := tx.Query(ctx, `
+	others, err := store.Rows(ctx, tx, pgx.RowToStructByPos[Resource], "check whether another extension has registered the same resources for authorization", `
 SELECT p.type, p.id FROM unnest($1::text[], $2::text[]) AS n (type, id) JOIN mesh.authz_projection p USING (type, id) WHERE p.extension <> $3 LIMIT 1`,
 		types, ids, p.extension)
 	if err != nil {
-		return fmt.Errorf("check whether another extension has registered the same resources for authorization: %w", err)
-	}
-	others, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Resource])
-	if err != nil {
-		return fmt.Errorf("check which extension owns the authorization resources: %w", err)
+		return err
 	}
 	if len(others) > 0 {
 		return p.notOwnerError(others[0])
 	}
-	_, err = tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store resource tenants and labels for permission checks", `
 INSERT INTO mesh.authz_projection (type, id, extension, tenant, labels, pending)
 SELECT DISTINCT ON (n.type, n.id) n.type, n.id, $6, n.tenant, n.labels, n.pending
 FROM unnest($1::text[], $2::text[], $3::text[], $4::jsonb[], $5::boolean[]) AS n (type, id, tenant, labels, pending)
@@ -49,10 +46,6 @@ LEFT JOIN mesh.authz_projection p USING (type, id)
 WHERE p.id IS NULL OR (p.tenant, p.labels, p.pending) <> (n.tenant, n.labels, n.pending) ORDER BY n.type, n.id
 ON CONFLICT (type, id) DO UPDATE SET tenant = excluded.tenant, labels = excluded.labels, pending = excluded.pending`,
 		types, ids, tenants, labels, pending, p.extension)
-	if err != nil {
-		return fmt.Errorf("store resource tenants and labels for permission checks: %w", err)
-	}
-	return nil
 }
 
 func (p authzWriter) Remove(ctx context.Context, tx pgx.Tx, resources ...Resource) error {
@@ -92,10 +85,7 @@ func (p authzWriter) execOnOwnedRows(ctx context.Context, tx pgx.Tx, sql string,
 // permission checks. Without the lock, a rebuild of the whole table could overwrite a concurrent update with
 // stale data.
 func lockAuthzTable(ctx context.Context, tx pgx.Tx) error {
-	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.authz_projection'))`); err != nil {
-		return fmt.Errorf("lock table mesh.authz_projection: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "lock table mesh.authz_projection", `SELECT pg_advisory_xact_lock(hashtext('mesh.authz_projection'))`)
 }
 
 func (p authzWriter) notOwnerError(r Resource) error {

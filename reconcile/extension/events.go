@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/work"
 )
 
@@ -127,11 +128,7 @@ func LoadCursor(ctx context.Context, tx pgx.Tx, consumer string) (Cursor, error)
 // SaveCursor records how far a consumer has read the event log or audit log. Call it in the same transaction
 // that stores the results of processing those entries.
 func SaveCursor(ctx context.Context, tx pgx.Tx, consumer string, c Cursor) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "save the event or audit log read position of consumer "+consumer, `
 INSERT INTO mesh.cursors (consumer, xid, id) VALUES ($1, $2::xid8, $3)
 ON CONFLICT (consumer) DO UPDATE SET xid = EXCLUDED.xid, id = EXCLUDED.id, moved = mesh.mesh_now()`, consumer, c.Xid, c.ID)
-	if err != nil {
-		return fmt.Errorf("save the event or audit log read position of consumer %s: %w", consumer, err)
-	}
-	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/store"
 )
 
 // Restore describes a completed restore from a backup. It is the argument of [Extension.AfterRestore].
@@ -34,13 +36,10 @@ func (h *Host) RecordRestore(ctx context.Context, tx pgx.Tx, restore Restore) er
 // handled, oldest first. It locks the restore rows, so that controllers starting together do not run hooks
 // concurrently.
 func (h *Host) runRestoreHooks(ctx context.Context, tx pgx.Tx) error {
-	rows, err := tx.Query(ctx, `SELECT details FROM mesh.restores ORDER BY epoch FOR UPDATE`)
+	restores, err := store.Rows(ctx, tx, pgx.RowTo[Restore], "read the history of backup restores",
+		`SELECT details FROM mesh.restores ORDER BY epoch FOR UPDATE`)
 	if err != nil {
-		return fmt.Errorf("read the history of backup restores: %w", err)
-	}
-	restores, err := pgx.CollectRows(rows, pgx.RowTo[Restore])
-	if err != nil {
-		return fmt.Errorf("read the history of backup restores: %w", err)
+		return err
 	}
 	for _, restore := range restores {
 		for _, e := range h.extensions {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -65,15 +66,8 @@ func New(interval time.Duration) extension.Extension {
 }
 
 func readDrift(ctx context.Context, tx pgx.Tx) ([]api.Drift, error) {
-	rows, err := tx.Query(ctx, `SELECT node, what, since FROM mesh.fleet_drift ORDER BY node`)
-	if err != nil {
-		return nil, fmt.Errorf("list nodes that have drifted from their declarations: %w", err)
-	}
-	drift, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.Drift])
-	if err != nil {
-		return nil, fmt.Errorf("list nodes that have drifted from their declarations: %w", err)
-	}
-	return drift, nil
+	return store.Rows(ctx, tx, pgx.RowToStructByPos[api.Drift], "list nodes that have drifted from their declarations",
+		`SELECT node, what, since FROM mesh.fleet_drift ORDER BY node`)
 }
 
 // detectDrift checks every node for drift, and publishes an event for each node whose drift status has

@@ -2,7 +2,6 @@ package inventory
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"net/netip"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/network/failover"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -29,10 +29,8 @@ func SetPublicAddress(ctx context.Context, tx pgx.Tx, node, public string, remot
 	if err := CheckPublicAddress(public); err != nil {
 		return err
 	}
-	if _, err := tx.Exec(ctx, `UPDATE mesh.nodes SET public_address = $2, remote = $3 WHERE name = $1`, node, public, remote); err != nil {
-		return fmt.Errorf("store the public address of node %s: %w", node, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "store the public address of node "+node,
+		`UPDATE mesh.nodes SET public_address = $2, remote = $3 WHERE name = $1`, node, public, remote)
 }
 
 // Addresses returns a mesh that has only nodes, which is enough for [compose.Mesh.From].
@@ -60,13 +58,12 @@ func PublicServers(ctx context.Context, q Queryer, servers ...string) (public []
 	for _, server := range servers {
 		hosts = append(hosts, failover.Host(server))
 	}
-	var byLocal map[string]string
-	err = q.QueryRow(ctx, `
+	byLocal, err := store.Value[map[string]string](ctx, q, "look up the nodes' public addresses", `
 SELECT coalesce(jsonb_object_agg(address, public_address), '{}') FROM (
   SELECT DISTINCT ON (address) address, public_address FROM mesh.nodes WHERE address = ANY($1) ORDER BY address, remote, number) owners`,
-		hosts).Scan(&byLocal)
+		hosts)
 	if err != nil {
-		return nil, fmt.Errorf("look up the nodes' public addresses: %w", err)
+		return nil, err
 	}
 	for _, server := range servers {
 		if host, port, _ := net.SplitHostPort(server); byLocal[host] != "" {

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/network/failover"
 	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
@@ -50,10 +51,7 @@ type nodeAccess struct {
 }
 
 func arePortsClosed(ctx context.Context, q Queryer) (closed bool, _ error) {
-	if err := q.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM mesh.open_ports)`).Scan(&closed); err != nil {
-		return false, fmt.Errorf("read whether the internal ports are closed: %w", err)
-	}
-	return closed, nil
+	return store.Value[bool](ctx, q, "read whether the internal ports are closed", `SELECT NOT EXISTS (SELECT FROM mesh.open_ports)`)
 }
 
 func (i *Inventory) readAccess(ctx context.Context, tx pgx.Tx) (s accessState, err error) {
@@ -204,11 +202,8 @@ func sendPolicy(ctx context.Context, c *extension.Context, tx pgx.Tx, n nodeAcce
 	if err != nil {
 		return err
 	}
-	_, err = tx.Exec(ctx, `UPDATE mesh.admissions SET sent_digest = $2, command = $3, sent_at = mesh.mesh_now() WHERE node = $1`, n.Name, policy.Digest(), id)
-	if err != nil {
-		return fmt.Errorf("record the admission policy of node %s: %w", n.Name, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record the admission policy of node "+n.Name,
+		`UPDATE mesh.admissions SET sent_digest = $2, command = $3, sent_at = mesh.mesh_now() WHERE node = $1`, n.Name, policy.Digest(), id)
 }
 
 // resolvePublicNames stores the addresses of the nodes' public host names.

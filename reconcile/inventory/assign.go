@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -25,11 +26,11 @@ import (
 // set, once the module's source has changed.
 func Place(ctx context.Context, c *extension.Context, tx pgx.Tx, assignment api.Assignment) error {
 	in := api.AssignIn{Module: assignment.Module, Node: assignment.Node, Settings: assignment.Settings, Bindings: assignment.Bindings}
-	var pinValid bool
-	err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.manifest_documents WHERE module = $1 AND digest = $2)`,
-		assignment.Module, assignment.At).Scan(&pinValid)
+	pinValid, err := store.Value[bool](ctx, tx, "check that the pinned manifest of module "+assignment.Module+" still exists",
+		`SELECT EXISTS (SELECT FROM mesh.manifest_documents WHERE module = $1 AND digest = $2)`,
+		assignment.Module, assignment.At)
 	if err != nil {
-		return fmt.Errorf("check that the pinned manifest of module %s still exists: %w", assignment.Module, err)
+		return err
 	}
 	if pinValid && assignment.RolledBack != "" {
 		if pinValid, err = RollbackHolds(ctx, tx, assignment.Module, assignment.RolledBack); err != nil {

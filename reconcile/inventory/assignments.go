@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -61,17 +62,9 @@ func AssignmentsTo(ctx context.Context, q Queryer, module string) ([]api.Assignm
 }
 
 func queryAssignments(ctx context.Context, q Queryer, where string, args ...any) ([]api.Assignment, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, scanAssignment, "read assignments", `
 SELECT module, node, settings, bindings, origin, coalesce(pinned, ''), coalesce(rolled_back, ''), pool
 FROM mesh.assignments WHERE `+where+` ORDER BY node, module`, args...)
-	if err != nil {
-		return nil, fmt.Errorf("read assignments: %w", err)
-	}
-	out, err := pgx.CollectRows(rows, scanAssignment)
-	if err != nil {
-		return nil, fmt.Errorf("read assignments: %w", err)
-	}
-	return out, nil
 }
 
 func scanAssignment(row pgx.CollectableRow) (a api.Assignment, err error) {
@@ -229,9 +222,6 @@ func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.
 // MergeSettings adds or overwrites the given settings in an assignment, if the assignment exists. The caller
 // is responsible for recomposing the node's declaration afterwards.
 func MergeSettings(ctx context.Context, tx pgx.Tx, node, module string, settings map[string]string) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.assignments SET settings = settings || $3 WHERE node = $1 AND module = $2`, node, module, settings)
-	if err != nil {
-		return fmt.Errorf("update settings of module %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "update settings of module "+module,
+		`UPDATE mesh.assignments SET settings = settings || $3 WHERE node = $1 AND module = $2`, node, module, settings)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -111,10 +112,8 @@ func ClonesColumn() string { return clonesSQL }
 // Clones detects several machines sending reports under the same node name. It returns those machines, or nil
 // if there are fewer than two.
 func Clones(ctx context.Context, q Queryer, node string) (machines []api.Machine, err error) {
-	if err := q.QueryRow(ctx, `SELECT `+clonesSQL+` FROM mesh.nodes n WHERE name = $1`, node).Scan(&machines); err != nil {
-		return nil, fmt.Errorf("check whether several machines are using the identity of node %s: %w", node, err)
-	}
-	return machines, nil
+	return store.Value[[]api.Machine](ctx, q, "check whether several machines are using the identity of node "+node,
+		`SELECT `+clonesSQL+` FROM mesh.nodes n WHERE name = $1`, node)
 }
 
 // DescribeMachines formats the hostname, address and machine ID of each machine.

@@ -6,27 +6,22 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
 // SelectConfig makes a revision of a config the current one. Zero selects none. The caller must hold [LockAssignments], and
 // recomposes the nodes.
 func SelectConfig(ctx context.Context, tx pgx.Tx, owner string, revision int) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "select the config of "+owner, `
 WITH emptied AS (DELETE FROM mesh.current_configs WHERE owner = $1 AND $2 = 0)
 INSERT INTO mesh.current_configs (owner, revision) SELECT $1, $2 WHERE $2 <> 0 ON CONFLICT (owner) DO UPDATE SET revision = $2`, owner, revision)
-	if err != nil {
-		return fmt.Errorf("select the config of %s: %w", owner, err)
-	}
-	return nil
 }
 
 // CurrentConfig returns the revision of a config that the next deploy uses, or zero.
 func CurrentConfig(ctx context.Context, q Queryer, owner string) (revision int, _ error) {
-	if err := q.QueryRow(ctx, `SELECT coalesce(max(revision), 0) FROM mesh.current_configs WHERE owner = $1`, owner).Scan(&revision); err != nil {
-		return 0, fmt.Errorf("look up the config of %s: %w", owner, err)
-	}
-	return revision, nil
+	return store.Value[int](ctx, q, "look up the config of "+owner,
+		`SELECT coalesce(max(revision), 0) FROM mesh.current_configs WHERE owner = $1`, owner)
 }
 
 // RequireModule returns an [api.Error] unless a module has been built or the catalogue knows its source.

@@ -10,27 +10,22 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
 // ForgetReplacedRegistry deletes the record of a node's registry unless it is in use. Unlike unassigning, it
 // does not wait for nodes to stop pulling from it, so the caller must know that another serves the same content.
 func ForgetReplacedRegistry(ctx context.Context, tx pgx.Tx, node string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.registries WHERE node = $1 AND NOT in_use`, node); err != nil {
-		return fmt.Errorf("delete the record of the registry on node %q: %w", node, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, fmt.Sprintf("delete the record of the registry on node %q", node),
+		`DELETE FROM mesh.registries WHERE node = $1 AND NOT in_use`, node)
 }
 
 // ReportsRunning reports whether a node is not silent, and last reported the resource (MODULE/ID) as running.
 func ReportsRunning(ctx context.Context, q Queryer, node, resource string) (running bool, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[bool](ctx, q, "read the last report of node "+node, `
 SELECT EXISTS (SELECT FROM mesh.reports WHERE node = $1 AND received_at > mesh.mesh_now() - $2::interval AND body->'resources' @> $3)`,
-		node, api.SilentAfter, []map[string]string{{"id": resource, "phase": "running"}}).Scan(&running)
-	if err != nil {
-		return false, fmt.Errorf("read the last report of node %s: %w", node, err)
-	}
-	return running, nil
+		node, api.SilentAfter, []map[string]string{{"id": resource, "phase": "running"}})
 }
 
 // RetireFoundation records that a node no longer runs the installer's servers or the broker module. Its registry
@@ -48,11 +43,8 @@ UPDATE mesh.assignments SET origin = CASE module WHEN $3 THEN $2 ELSE $4 END WHE
 
 // CopyAccounts creates the accounts of all hosts and builders on a new broker, with their current passwords.
 func CopyAccounts(ctx context.Context, q Queryer, admin bus.Admin) error {
-	rows, err := q.Query(ctx, `SELECT name, node, password_hash FROM mesh.accounts WHERE password_hash IS NOT NULL ORDER BY name`)
-	if err != nil {
-		return fmt.Errorf("read broker accounts from the database: %w", err)
-	}
-	accounts, err := pgx.CollectRows(rows, pgx.RowToStructByPos[accountRow])
+	accounts, err := store.Rows(ctx, q, pgx.RowToStructByPos[accountRow], "read broker accounts from the database",
+		`SELECT name, node, password_hash FROM mesh.accounts WHERE password_hash IS NOT NULL ORDER BY name`)
 	if err != nil {
 		return err
 	}
@@ -90,12 +82,8 @@ ON CONFLICT DO NOTHING`, node.Name, RegistryModule)
 
 // ClearLostPin unpins an assignment unless it is pinned to one of the restored manifests.
 func ClearLostPin(ctx context.Context, tx pgx.Tx, node, module string, restored []string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "unpin module "+module+" on node "+node, `
 UPDATE mesh.assignments SET pinned = NULL, rolled_back = NULL WHERE node = $1 AND module = $2 AND pinned <> ALL($3)`, node, module, restored)
-	if err != nil {
-		return fmt.Errorf("unpin module %s on node %s: %w", module, node, err)
-	}
-	return nil
 }
 
 // RestartForCredentials makes the next push restart a node's controller, catalogue or registry, if it is assigned.

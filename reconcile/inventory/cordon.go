@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
@@ -23,23 +24,15 @@ func Cordon(ctx context.Context, tx pgx.Tx, caller string, in api.NodeCordonIn) 
 	if err := CheckReason(in.Reason); err != nil {
 		return err
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "cordon node "+in.Node, `
 INSERT INTO mesh.cordoned_nodes AS c (node, reason, cordoned_by) VALUES ($1, $2, $3)
 ON CONFLICT (node) DO UPDATE SET reason = excluded.reason, cordoned_by = excluded.cordoned_by, cordoned_at = excluded.cordoned_at
 WHERE excluded.reason <> ''`, in.Node, in.Reason, caller)
-	if err != nil {
-		return fmt.Errorf("cordon node %s: %w", in.Node, err)
-	}
-	return nil
 }
 
 // Cordoned returns the sorted names of the cordoned nodes.
 func Cordoned(ctx context.Context, q Queryer) ([]string, error) {
-	rows, err := q.Query(ctx, `SELECT node FROM mesh.cordoned_nodes ORDER BY node`)
-	if err != nil {
-		return nil, fmt.Errorf("list cordoned nodes: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	return store.Rows(ctx, q, pgx.RowTo[string], "list cordoned nodes", `SELECT node FROM mesh.cordoned_nodes ORDER BY node`)
 }
 
 // checkNotCordoned returns an error if the node is cordoned and does not already have the module.
@@ -68,15 +61,11 @@ func uncordonNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node str
 	if err := errors.Join(LockAssignments(ctx, tx), RequireNode(ctx, tx, node)); err != nil {
 		return out, err
 	}
-	rows, err := tx.Query(ctx, `
+	drained, err := store.Rows(ctx, tx, scanAssignment, "list assignments that a drain removed from node "+node, `
 SELECT module, node, settings, bindings, origin, coalesce(pinned, ''), coalesce(rolled_back, ''), pool FROM mesh.drained_assignments d
 WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.node AND a.module = d.module) ORDER BY module`, node)
 	if err != nil {
-		return out, fmt.Errorf("list assignments that a drain removed from node %s: %w", node, err)
-	}
-	drained, err := pgx.CollectRows(rows, scanAssignment)
-	if err != nil {
-		return out, fmt.Errorf("list assignments that a drain removed from node %s: %w", node, err)
+		return out, err
 	}
 	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.cordoned_nodes WHERE node = $1`, node)
 	if err != nil {
@@ -163,8 +152,5 @@ ON CONFLICT (node, module) DO UPDATE SET settings = excluded.settings, bindings 
 
 // ForgetDrained deletes a module's drained assignments, so that uncordoning their nodes does not bring it back.
 func ForgetDrained(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.drained_assignments WHERE module = $1`, module); err != nil {
-		return fmt.Errorf("delete the drained assignments of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the drained assignments of "+module, `DELETE FROM mesh.drained_assignments WHERE module = $1`, module)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -21,18 +22,12 @@ func CountsSQL(module string) string {
 
 // Counts returns the numbers of copies that operators have set for a module.
 func Counts(ctx context.Context, q Queryer, module string) (counts api.ContainerCounts, _ error) {
-	if err := q.QueryRow(ctx, `SELECT `+CountsSQL("$1"), module).Scan(&counts); err != nil {
-		return counts, fmt.Errorf("read the container counts of %s: %w", module, err)
-	}
-	return counts, nil
+	return store.Value[api.ContainerCounts](ctx, q, "read the container counts of "+module, `SELECT `+CountsSQL("$1"), module)
 }
 
 // AllCounts returns the [Counts] of the modules that have any.
 func AllCounts(ctx context.Context, q Queryer) (counts map[string]api.ContainerCounts, _ error) {
-	if err := q.QueryRow(ctx, `SELECT `+allCountsSQL).Scan(&counts); err != nil {
-		return nil, fmt.Errorf("list container counts: %w", err)
-	}
-	return counts, nil
+	return store.Value[map[string]api.ContainerCounts](ctx, q, "list container counts", `SELECT `+allCountsSQL)
 }
 
 // SetCounts replaces a module's counts, without pushing or booking capacity.
@@ -48,8 +43,5 @@ func SetCounts(ctx context.Context, c *extension.Context, tx pgx.Tx, module stri
 }
 
 func forgetCounts(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.container_counts WHERE module = $1`, module); err != nil {
-		return fmt.Errorf("delete the container counts of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the container counts of "+module, `DELETE FROM mesh.container_counts WHERE module = $1`, module)
 }

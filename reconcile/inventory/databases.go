@@ -2,10 +2,10 @@ package inventory
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -14,15 +14,11 @@ import (
 
 // LoadDatabases sets mesh.Databases and mesh.Shares.
 func LoadDatabases(ctx context.Context, q Queryer, mesh *compose.Mesh) error {
-	rows, err := q.Query(ctx, `
+	all, err := store.Rows(ctx, q, pgx.RowToStructByPos[compose.Database], "read the modules' databases", `
 SELECT module, provision, provider, node, name, shared, chosen, created, node IN (SELECT node FROM mesh.cordoned_nodes)
 FROM mesh.databases ORDER BY module, provision, provider, node, name`)
 	if err != nil {
-		return fmt.Errorf("read the modules' databases: %w", err)
-	}
-	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[compose.Database])
-	if err != nil {
-		return fmt.Errorf("read the modules' databases: %w", err)
+		return err
 	}
 	mesh.Databases = map[string][]compose.Database{}
 	for _, d := range all {
@@ -34,62 +30,43 @@ FROM mesh.databases ORDER BY module, provision, provider, node, name`)
 
 // RecordDatabase stores a database. If it is already recorded, only Shared can change, and only to true.
 func RecordDatabase(ctx context.Context, tx pgx.Tx, d compose.Database) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "record database "+d.Name+" of module "+d.Module, `
 INSERT INTO mesh.databases AS d (module, provision, provider, node, name, shared, chosen, created) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
 ON CONFLICT (module, provision, provider, node, name) DO UPDATE SET shared = d.shared OR excluded.shared`,
 		d.Module, d.Provision, d.Provider, d.Node, d.Name, d.Shared, d.Chosen, d.Exists)
-	if err != nil {
-		return fmt.Errorf("record database %s of module %s: %w", d.Name, d.Module, err)
-	}
-	return nil
 }
 
 // ConfirmDatabase records that the provider has created a database.
 func ConfirmDatabase(ctx context.Context, tx pgx.Tx, d compose.Database) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "confirm database "+d.Name+" of module "+d.Module, `
 UPDATE mesh.databases SET created = true WHERE (module, provision, provider, node, name) = ($1, $2, $3, $4, $5) AND NOT created`,
 		d.Module, d.Provision, d.Provider, d.Node, d.Name)
-	if err != nil {
-		return fmt.Errorf("confirm database %s of module %s: %w", d.Name, d.Module, err)
-	}
-	return nil
 }
 
 // ForgetDatabase deletes the record of a database. It does not affect the data.
 func ForgetDatabase(ctx context.Context, tx pgx.Tx, d compose.Database) error {
-	_, err := tx.Exec(ctx, `DELETE FROM mesh.databases WHERE (module, provision, provider, node, name) = ($1, $2, $3, $4, $5)`,
+	return store.Exec(ctx, tx, "delete the record of database "+d.Name+" of module "+d.Module,
+		`DELETE FROM mesh.databases WHERE (module, provision, provider, node, name) = ($1, $2, $3, $4, $5)`,
 		d.Module, d.Provision, d.Provider, d.Node, d.Name)
-	if err != nil {
-		return fmt.Errorf("delete the record of database %s of module %s: %w", d.Name, d.Module, err)
-	}
-	return nil
 }
 
 // HasNumberedRedisURL reports whether the URL of a module's Redis database must end in /0, as it did in earlier releases.
 func HasNumberedRedisURL(ctx context.Context, q Queryer, module string) (numbered bool, _ error) {
-	if err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.numbered_redis_urls WHERE module = $1)`, module).Scan(&numbered); err != nil {
-		return false, fmt.Errorf("read the form of the Redis URL of module %s: %w", module, err)
-	}
-	return numbered, nil
+	return store.Value[bool](ctx, q, "read the form of the Redis URL of module "+module,
+		`SELECT EXISTS (SELECT FROM mesh.numbered_redis_urls WHERE module = $1)`, module)
 }
 
 // KeepNumberedRedisURL makes [HasNumberedRedisURL] true for a module that is recreated from another mesh's backup.
 func KeepNumberedRedisURL(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `INSERT INTO mesh.numbered_redis_urls VALUES ($1) ON CONFLICT DO NOTHING`, module); err != nil {
-		return fmt.Errorf("store the form of the Redis URL of module %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "store the form of the Redis URL of module "+module,
+		`INSERT INTO mesh.numbered_redis_urls VALUES ($1) ON CONFLICT DO NOTHING`, module)
 }
 
 // abandonDatabases lets the modules whose data is on a node start with empty databases. It skips a module
 // that also has a database elsewhere, because its replicas would switch to that one.
 func abandonDatabases(ctx context.Context, tx pgx.Tx, node string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "delete the records of the databases on node "+node, `
 DELETE FROM mesh.databases WHERE node = $1 AND (module, provision) NOT IN (SELECT module, provision FROM mesh.databases WHERE node <> $1)`, node)
-	if err != nil {
-		return fmt.Errorf("delete the records of the databases on node %s: %w", node, err)
-	}
-	return nil
 }
 
 // keepProvidersOfBlockedModule adds the providers that store a blocked module's data to keepSet, as

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 )
 
@@ -18,8 +19,5 @@ func addDefaults(ctx context.Context, q Queryer, mesh *compose.Mesh) error {
 
 // HasLegacyDefaults returns the value of [compose.Mesh.LegacyDefaults].
 func HasLegacyDefaults(ctx context.Context, q Queryer) (legacy bool, err error) {
-	if err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.legacy_defaults)`).Scan(&legacy); err != nil {
-		return false, fmt.Errorf("read the installation's defaults: %w", err)
-	}
-	return legacy, nil
+	return store.Value[bool](ctx, q, "read the installation's defaults", `SELECT EXISTS (SELECT FROM mesh.legacy_defaults)`)
 }

@@ -2,11 +2,11 @@ package inventory
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 )
 
@@ -44,11 +44,7 @@ func ByWhom(state, by string, at time.Time, reason string) string {
 //
 // Deprecated: use the Declarations field of extension.Context.
 func ToldRegistry(ctx context.Context, q Queryer, r Registry) ([]string, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowTo[string], "list nodes using registry "+r.Name(), `
 SELECT r.node FROM mesh.reports r JOIN mesh.declarations d ON (d.node, d.epoch, d.generation) = (r.node, r.epoch, r.applied)
 WHERE d.body #>> '{host,config,artifact-store,url}' = $1 ORDER BY r.node`, r.URL)
-	if err != nil {
-		return nil, fmt.Errorf("list nodes using registry %s: %w", r.Name(), err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
 }

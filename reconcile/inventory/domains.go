@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -250,11 +251,8 @@ func UndoRemoveDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, in a
 	if !in.Default {
 		return nil
 	}
-	_, err = tx.Exec(ctx, `DELETE FROM mesh.domains WHERE host <> $1 AND (module, container) = ($2, $3) AND is_default`, in.Host, in.Module, in.Container)
-	if err != nil {
-		return fmt.Errorf("restore the default host name %s: %w", in.Host, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "restore the default host name "+in.Host,
+		`DELETE FROM mesh.domains WHERE host <> $1 AND (module, container) = ($2, $3) AND is_default`, in.Host, in.Module, in.Container)
 }
 
 // ForgetDomains frees all of a module's added and default names, and those that it retains while it is stopped.

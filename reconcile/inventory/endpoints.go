@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -44,21 +45,14 @@ func NodeBrokerCredential(ctx context.Context, q Queryer, own schema.Broker, nod
 
 // PutEndpoints stores the values that [Endpoints] returns.
 func PutEndpoints(ctx context.Context, tx pgx.Tx, controllers []string, broker schema.Broker) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store the addresses of the control plane", `
 INSERT INTO mesh.endpoints (controllers, broker) VALUES ($1, $2)
 ON CONFLICT (singleton) DO UPDATE SET controllers = excluded.controllers, broker = excluded.broker`, controllers, broker)
-	if err != nil {
-		return fmt.Errorf("store the addresses of the control plane: %w", err)
-	}
-	return nil
 }
 
 // ShareRegistries records that the registries on the given nodes, and no others, have the same storage.
 func ShareRegistries(ctx context.Context, tx pgx.Tx, nodes []string) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.registries SET shared = (node = ANY($1)) IS TRUE`, nodes); err != nil {
-		return fmt.Errorf("record which registries share their storage: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record which registries share their storage", `UPDATE mesh.registries SET shared = (node = ANY($1)) IS TRUE`, nodes)
 }
 
 // clearEndpoints forgets the servers of the mesh that a backup was taken from.

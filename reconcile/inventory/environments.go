@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 )
@@ -38,11 +39,7 @@ func Environments(ctx context.Context, q Queryer) ([]api.Environment, error) {
 	if supported, err := SupportsEnvironments(ctx, q); err != nil || !supported {
 		return []api.Environment{}, err
 	}
-	rows, err := q.Query(ctx, environmentsSQL, api.Previews)
-	if err != nil {
-		return nil, fmt.Errorf("list environments: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.Environment])
+	return store.Rows(ctx, q, pgx.RowToStructByPos[api.Environment], "list environments", environmentsSQL, api.Previews)
 }
 
 // ListEnvironments implements [extension.Environments].

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -14,10 +15,8 @@ import (
 
 // ExposedServices returns the host name of each service of the control plane that the ingress serves.
 func ExposedServices(ctx context.Context, q Queryer) (hosts map[string]string, err error) {
-	if err := q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(service, host), '{}') FROM mesh.exposed_services`).Scan(&hosts); err != nil {
-		return nil, fmt.Errorf("list the exposed services: %w", err)
-	}
-	return hosts, nil
+	return store.Value[map[string]string](ctx, q, "list the exposed services",
+		`SELECT coalesce(jsonb_object_agg(service, host), '{}') FROM mesh.exposed_services`)
 }
 
 // ExposeService reserves a host name that no module has for a service, and frees the service's previous name.

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/internal/network/failover"
 	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/internal/shortlist"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -21,11 +22,10 @@ import (
 
 // readFirewalls returns the reported firewall of each node that has one.
 func readFirewalls(ctx context.Context, q Queryer) (map[string]firewall.Status, error) {
-	var reported map[string]json.RawMessage
-	err := q.QueryRow(ctx, `
-SELECT coalesce(jsonb_object_agg(node, body->'inventory'->$1), '{}') FROM mesh.reports WHERE body->'inventory' ? $1`, firewall.InventoryKey).Scan(&reported)
+	reported, err := store.Value[map[string]json.RawMessage](ctx, q, "read the nodes' firewalls", `
+SELECT coalesce(jsonb_object_agg(node, body->'inventory'->$1), '{}') FROM mesh.reports WHERE body->'inventory' ? $1`, firewall.InventoryKey)
 	if err != nil {
-		return nil, fmt.Errorf("read the nodes' firewalls: %w", err)
+		return nil, err
 	}
 	firewalls := map[string]firewall.Status{}
 	for node, text := range reported {
@@ -202,11 +202,7 @@ func (i *Inventory) explainFirewallsToInvitee(ctx context.Context, q Queryer) (n
 
 // firewallToolAt returns [api.JoinToken.Firewall] for the node at an address in the control plane's network.
 func firewallToolAt(ctx context.Context, q Queryer, address string) (tool string, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[string](ctx, q, "read the firewall of the node at "+address, `
 SELECT coalesce(min(left(concat_ws(' ', r.body->'inventory'->$2->>'tool', r.body->'inventory'->$2->>'chain'), 150)), '')
-FROM mesh.nodes n JOIN mesh.reports r ON r.node = n.name WHERE n.address = $1 AND NOT n.remote`, address, firewall.InventoryKey).Scan(&tool)
-	if err != nil {
-		return "", fmt.Errorf("read the firewall of the node at %s: %w", address, err)
-	}
-	return tool, nil
+FROM mesh.nodes n JOIN mesh.reports r ON r.node = n.name WHERE n.address = $1 AND NOT n.remote`, address, firewall.InventoryKey)
 }

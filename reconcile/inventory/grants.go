@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -80,8 +81,5 @@ INSERT INTO mesh.module_grants (module, name) SELECT $1, unnest($2::text[]) ON C
 
 // ForgetGrants deletes the grants of a module. The caller recomposes its nodes.
 func ForgetGrants(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.module_grants WHERE module = $1`, module); err != nil {
-		return fmt.Errorf("delete the grants of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the grants of "+module, `DELETE FROM mesh.module_grants WHERE module = $1`, module)
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/store"
 )
 
 // RecordHomes stores the nodes on which a module has data, so that the scheduler returns it there. The caller is about to
@@ -31,18 +33,13 @@ func RecordHomes(ctx context.Context, tx pgx.Tx, module string) error {
 
 // Homes returns the recorded nodes to which a module has not returned yet.
 func Homes(ctx context.Context, q Queryer, module string) (nodes []string, err error) {
-	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM mesh.data_homes WHERE module = $1 ORDER BY node)`, module).Scan(&nodes); err != nil {
-		return nil, fmt.Errorf("list the nodes that have data of %s: %w", module, err)
-	}
-	return nodes, nil
+	return store.Value[[]string](ctx, q, "list the nodes that have data of "+module,
+		`SELECT ARRAY(SELECT node FROM mesh.data_homes WHERE module = $1 ORDER BY node)`, module)
 }
 
 // ForgetHomes lets the scheduler choose any node for a module.
 func ForgetHomes(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.data_homes WHERE module = $1`, module); err != nil {
-		return fmt.Errorf("forget the nodes that have data of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "forget the nodes that have data of "+module, `DELETE FROM mesh.data_homes WHERE module = $1`, module)
 }
 
 // occupyHomeSQL accompanies the assignment of the module $1 to the node $2, and deletes that home. If the node is none, an

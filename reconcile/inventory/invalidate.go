@@ -3,10 +3,10 @@ package inventory
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -117,15 +117,7 @@ func scheduleRecomposeByQuery(ctx context.Context, c *extension.Context, tx pgx.
 }
 
 func queryNodeNames(ctx context.Context, q Queryer, sql string, args ...any) ([]string, error) {
-	rows, err := q.Query(ctx, sql, args...)
-	if err != nil {
-		return nil, fmt.Errorf("find the nodes whose declarations must be recomputed: %w", err)
-	}
-	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("list the nodes whose declarations must be recomputed: %w", err)
-	}
-	return names, nil
+	return store.Rows(ctx, q, pgx.RowTo[string], "find the nodes whose declarations must be recomputed", sql, args...)
 }
 
 // scheduleRecomposeOfNodeAndConsumers schedules new declarations for a node and for the nodes that depend on
@@ -134,13 +126,10 @@ func scheduleRecomposeOfNodeAndConsumers(ctx context.Context, c *extension.Conte
 	if err := LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	rows, err := tx.Query(ctx, `SELECT module FROM mesh.assignments WHERE node = $1`, node)
+	modules, err := store.Rows(ctx, tx, pgx.RowTo[string], "list modules assigned to node "+node,
+		`SELECT module FROM mesh.assignments WHERE node = $1`, node)
 	if err != nil {
-		return fmt.Errorf("list modules assigned to node %s: %w", node, err)
-	}
-	modules, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return fmt.Errorf("list modules assigned to node %s: %w", node, err)
+		return err
 	}
 	return scheduleRecomposeOfAffectedNodes(ctx, c, tx, node, modules...)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/install/foundation"
 	"github.com/mesh-control/mesh/internal/network/failover"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/machines/cloudjoin"
 )
@@ -127,10 +128,8 @@ func (i *Inventory) newToken(ctx context.Context, tx pgx.Tx, node string, active
 
 // RevokeInvitations deletes an operator's unused invitations. A used one admits only the machine that has joined with it.
 func RevokeInvitations(ctx context.Context, tx pgx.Tx, operator string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.invitations WHERE invited_by = $1 AND broker IS NULL`, operator); err != nil {
-		return fmt.Errorf("revoke the node invitations of %s: %w", operator, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "revoke the node invitations of "+operator,
+		`DELETE FROM mesh.invitations WHERE invited_by = $1 AND broker IS NULL`, operator)
 }
 
 func nonceHash(nonce string) []byte {

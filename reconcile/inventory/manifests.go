@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -114,13 +115,10 @@ func Documents(ctx context.Context, q Queryer, digests []string) (map[string]sch
 
 // readPinnedManifests reads the manifests that assignments are pinned to.
 func readPinnedManifests(ctx context.Context, q Queryer) ([]schema.Manifest, error) {
-	rows, err := q.Query(ctx, `SELECT DISTINCT pinned FROM mesh.assignments WHERE pinned IS NOT NULL`)
+	digests, err := store.Rows(ctx, q, pgx.RowTo[string], "read pinned manifests",
+		`SELECT DISTINCT pinned FROM mesh.assignments WHERE pinned IS NOT NULL`)
 	if err != nil {
-		return nil, fmt.Errorf("read pinned manifests: %w", err)
-	}
-	digests, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("read pinned manifests: %w", err)
+		return nil, err
 	}
 	documents, err := Documents(ctx, q, digests)
 	return slices.Collect(maps.Values(documents)), err
@@ -167,10 +165,8 @@ func RecordEarlierManifest(ctx context.Context, tx pgx.Tx, digest string, manife
 
 // FoundManifest records that a module's artifacts, which were missing from the registry, are present again.
 func FoundManifest(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.manifests SET lost = false WHERE module = $1 AND lost`, module); err != nil {
-		return fmt.Errorf("mark the manifest of module %s as present in the registry: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "mark the manifest of module "+module+" as present in the registry",
+		`UPDATE mesh.manifests SET lost = false WHERE module = $1 AND lost`, module)
 }
 
 // addToManifestHistory stores a module manifest so that it stays available after newer builds.

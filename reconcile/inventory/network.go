@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -45,10 +46,7 @@ func NetworkExtension() extension.Extension {
 
 // PrivateRange returns the address range of the private network.
 func PrivateRange(ctx context.Context, q Queryer) (network netip.Prefix, err error) {
-	if err := q.QueryRow(ctx, `SELECT `+privateRangeSQL).Scan(&network); err != nil {
-		return network, fmt.Errorf("read the range of the private network: %w", err)
-	}
-	return network, nil
+	return store.Value[netip.Prefix](ctx, q, "read the range of the private network", `SELECT `+privateRangeSQL)
 }
 
 func setPrivateRange(ctx context.Context, c *extension.Context, tx pgx.Tx, text string) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -35,10 +36,8 @@ UPDATE mesh.nodes SET identity = $2, sealing_key = $3, fingerprint = $4, awaits_
 
 // AwaitingRejoin returns the sorted names of the nodes that still trust the replaced keys.
 func AwaitingRejoin(ctx context.Context, q Queryer) (names []string, _ error) {
-	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT name FROM mesh.nodes WHERE awaits_rejoin ORDER BY name)`).Scan(&names); err != nil {
-		return nil, fmt.Errorf("list the nodes that must rejoin: %w", err)
-	}
-	return names, nil
+	return store.Value[[]string](ctx, q, "list the nodes that must rejoin",
+		`SELECT ARRAY(SELECT name FROM mesh.nodes WHERE awaits_rejoin ORDER BY name)`)
 }
 
 func recordNewKeysTrusted(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error {

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/revocation"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -76,11 +77,8 @@ WHERE n.identity = excluded.identity AND n.sealing_key = excluded.sealing_key`,
 	if put.RowsAffected() == 0 {
 		return nameTakenError(in.Name)
 	}
-	_, err = tx.Exec(ctx, `INSERT INTO mesh.accounts (name, node) VALUES ($1, $2) ON CONFLICT (name) DO NOTHING`, bus.NodeName(in.Name), in.Name)
-	if err != nil {
-		return fmt.Errorf("record the broker account for node %s: %w", in.Name, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record the broker account for node "+in.Name,
+		`INSERT INTO mesh.accounts (name, node) VALUES ($1, $2) ON CONFLICT (name) DO NOTHING`, bus.NodeName(in.Name), in.Name)
 }
 
 // Rejoin lets a replacement machine take over an existing node, by replacing the node's keys with that
@@ -266,15 +264,7 @@ func scanNode(row pgx.CollectableRow) (NodeRow, error) {
 
 // Nodes returns all nodes, sorted by name.
 func Nodes(ctx context.Context, q Queryer) ([]NodeRow, error) {
-	rows, err := q.Query(ctx, `SELECT `+nodeColumns+` FROM mesh.nodes ORDER BY name`)
-	if err != nil {
-		return nil, fmt.Errorf("list nodes: %w", err)
-	}
-	nodes, err := pgx.CollectRows(rows, scanNode)
-	if err != nil {
-		return nil, fmt.Errorf("list nodes: %w", err)
-	}
-	return nodes, nil
+	return store.Rows(ctx, q, scanNode, "list nodes", `SELECT `+nodeColumns+` FROM mesh.nodes ORDER BY name`)
 }
 
 // Compose converts the row to a [compose.Node].
@@ -288,11 +278,7 @@ func (n NodeRow) Compose() compose.Node {
 
 // NodeNames returns the sorted names of all nodes.
 func NodeNames(ctx context.Context, q Queryer) ([]string, error) {
-	rows, err := q.Query(ctx, `SELECT name FROM mesh.nodes ORDER BY name`)
-	if err != nil {
-		return nil, fmt.Errorf("list node names: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	return store.Rows(ctx, q, pgx.RowTo[string], "list node names", `SELECT name FROM mesh.nodes ORDER BY name`)
 }
 
 // RequireNode returns a not-found error if the node does not exist.
@@ -310,19 +296,12 @@ func RequireNode(ctx context.Context, q Queryer, name string) error {
 // SetAddress changes a node's address. The public one stays, because remote nodes depend on it and it can be moved. The caller is
 // responsible for recomposing the affected declarations afterwards.
 func SetAddress(ctx context.Context, tx pgx.Tx, node, address string) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.nodes SET address = $2 WHERE name = $1`, node, address)
-	if err != nil {
-		return fmt.Errorf("update the address of node %s: %w", node, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "update the address of node "+node, `UPDATE mesh.nodes SET address = $2 WHERE name = $1`, node, address)
 }
 
 // SetPlatform records a node's platform, schema version and capabilities before its host has reported them.
 func SetPlatform(ctx context.Context, tx pgx.Tx, node, platform string, schemaVersion int, capabilities []string) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.nodes SET platform = $2, schema = $3, capabilities = coalesce($4::text[], '{}') WHERE name = $1`,
+	return store.Exec(ctx, tx, "store the platform and capabilities of node "+node,
+		`UPDATE mesh.nodes SET platform = $2, schema = $3, capabilities = coalesce($4::text[], '{}') WHERE name = $1`,
 		node, platform, schemaVersion, slices.Sorted(slices.Values(capabilities)))
-	if err != nil {
-		return fmt.Errorf("store the platform and capabilities of node %s: %w", node, err)
-	}
-	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routeconditions"
@@ -21,10 +22,7 @@ SELECT jsonb_agg(jsonb_build_object('id', id, 'previews', previews, 'target', ta
 
 // RoutePasswords lists the passwords that the next deploys give to routes.
 func RoutePasswords(ctx context.Context, q Queryer) (passwords []api.RoutePassword, err error) {
-	if err := q.QueryRow(ctx, passwordsSQL).Scan(&passwords); err != nil {
-		return nil, fmt.Errorf("list the passwords of routes: %w", err)
-	}
-	return passwords, nil
+	return store.Value[[]api.RoutePassword](ctx, q, "list the passwords of routes", passwordsSQL)
 }
 
 // ProtectRoutes records that routes require a password. Routes that have one under the same selector keep its ID.
@@ -113,9 +111,6 @@ func DeleteUnusedPasswords(ctx context.Context, tx pgx.Tx) ([]string, error) {
 	if err := routeconditions.Prune(ctx, tx, deployed); err != nil {
 		return nil, err
 	}
-	rows, err := tx.Query(ctx, `DELETE FROM mesh.route_passwords WHERE removed AND id <> ALL($1) RETURNING id`, deployed)
-	if err != nil {
-		return nil, fmt.Errorf("delete unused passwords: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	return store.Rows(ctx, tx, pgx.RowTo[string], "delete unused passwords",
+		`DELETE FROM mesh.route_passwords WHERE removed AND id <> ALL($1) RETURNING id`, deployed)
 }

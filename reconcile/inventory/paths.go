@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -42,13 +43,12 @@ func ruleCovers(r api.PathRule, found api.WrittenPath) bool {
 // WrittenPoints returns, by node, the restore points that each host has written by itself since a generation, and that an operator
 // should know of. Ignored files never matter, and a possible key only in a module with data.
 func WrittenPoints(ctx context.Context, q Queryer, since map[string]int64) (map[string][]written.Point, error) {
-	var reports []schema.Report
-	err := q.QueryRow(ctx, `
+	reports, err := store.Value[[]schema.Report](ctx, q, "list the restore points that hosts have written", `
 SELECT jsonb_agg(jsonb_build_object('node', node, 'epoch', epoch, 'inventory', jsonb_build_object($2::text, section)))
 FROM mesh.reports, jsonb_extract_path(body, 'inventory', $2) section WHERE node = ANY($1) AND section ? 'points'`,
-		slices.Collect(maps.Keys(since)), written.InventoryKey).Scan(&reports)
+		slices.Collect(maps.Keys(since)), written.InventoryKey)
 	if err != nil {
-		return nil, fmt.Errorf("list the restore points that hosts have written: %w", err)
+		return nil, err
 	}
 	points := map[string][]written.Point{}
 	for _, r := range reports {
@@ -129,9 +129,6 @@ func KeepPathOfVolume(ctx context.Context, c *extension.Context, tx pgx.Tx, modu
 }
 
 func forgetPathRules(ctx context.Context, tx pgx.Tx, module string) error {
-	_, err := tx.Exec(ctx, `WITH rules AS (DELETE FROM mesh.path_rules WHERE module = $1) DELETE FROM mesh.unchecked_modules WHERE module = $1`, module)
-	if err != nil {
-		return fmt.Errorf("delete the kept and discarded paths of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the kept and discarded paths of "+module,
+		`WITH rules AS (DELETE FROM mesh.path_rules WHERE module = $1) DELETE FROM mesh.unchecked_modules WHERE module = $1`, module)
 }

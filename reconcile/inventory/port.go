@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
@@ -18,20 +19,14 @@ func (p port) part() extension.Part {
 
 // ModuleGrants implements [ports.Inventory].
 func (port) ModuleGrants(ctx context.Context, q extension.Queryer) (grants []schema.MeshGrant, _ error) {
-	err := q.QueryRow(ctx, `SELECT jsonb_agg(e) FROM (SELECT module, name AS "grant" FROM mesh.module_grants) e`).Scan(&grants)
-	if err != nil {
-		return nil, fmt.Errorf("list the modules' grants: %w", err)
-	}
-	return grants, nil
+	return store.Value[[]schema.MeshGrant](ctx, q, "list the modules' grants",
+		`SELECT jsonb_agg(e) FROM (SELECT module, name AS "grant" FROM mesh.module_grants) e`)
 }
 
 // PathRules implements [ports.Inventory].
 func (port) PathRules(ctx context.Context, q extension.Queryer) (rules []schema.MeshPath, _ error) {
-	err := q.QueryRow(ctx, `SELECT jsonb_agg(e) FROM (SELECT module, container, path, keep FROM mesh.path_rules) e`).Scan(&rules)
-	if err != nil {
-		return nil, fmt.Errorf("list the kept and discarded paths: %w", err)
-	}
-	return rules, nil
+	return store.Value[[]schema.MeshPath](ctx, q, "list the kept and discarded paths",
+		`SELECT jsonb_agg(e) FROM (SELECT module, container, path, keep FROM mesh.path_rules) e`)
 }
 
 // Passwords implements [ports.Inventory].
@@ -47,20 +42,12 @@ FROM mesh.operator_passwords WHERE NOT removed`).Scan(&passwords, &versions)
 
 // InvitedNodes implements [ports.Inventory].
 func (port) InvitedNodes(ctx context.Context, q extension.Queryer, operator string) (nodes []string, _ error) {
-	err := q.QueryRow(ctx, `
-SELECT array_agg(node ORDER BY node) FROM mesh.invitations WHERE invited_by = $1 AND broker IS NULL AND expires_at > mesh.mesh_now()`, operator).Scan(&nodes)
-	if err != nil {
-		return nil, fmt.Errorf("list the open invitations: %w", err)
-	}
-	return nodes, nil
+	return store.Value[[]string](ctx, q, "list the open invitations", `
+SELECT array_agg(node ORDER BY node) FROM mesh.invitations WHERE invited_by = $1 AND broker IS NULL AND expires_at > mesh.mesh_now()`, operator)
 }
 
 // DatabaseProvisions implements [ports.Inventory].
 func (port) DatabaseProvisions(ctx context.Context, q extension.Queryer) (byModule map[string][]string, _ error) {
-	err := q.QueryRow(ctx, `
-SELECT jsonb_object_agg(module, provisions) FROM (SELECT module, array_agg(DISTINCT provision) provisions FROM mesh.databases GROUP BY module) d`).Scan(&byModule)
-	if err != nil {
-		return nil, fmt.Errorf("list the modules' databases: %w", err)
-	}
-	return byModule, nil
+	return store.Value[map[string][]string](ctx, q, "list the modules' databases", `
+SELECT jsonb_object_agg(module, provisions) FROM (SELECT module, array_agg(DISTINCT provision) provisions FROM mesh.databases GROUP BY module) d`)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -27,12 +28,8 @@ func (i *Inventory) Get(ctx context.Context, node string) (*schema.Report, error
 
 // CurrentReport returns a node's last report, or nil if the node is silent.
 func CurrentReport(ctx context.Context, q Queryer, node string) (report *schema.Report, _ error) {
-	err := q.QueryRow(ctx, `
-SELECT (SELECT body FROM mesh.reports WHERE node = $1 AND received_at > mesh.mesh_now() - $2::interval)`, node, api.SilentAfter).Scan(&report)
-	if err != nil {
-		return nil, fmt.Errorf("read the last report from node %s: %w", node, err)
-	}
-	return report, nil
+	return store.Value[*schema.Report](ctx, q, "read the last report from node "+node, `
+SELECT (SELECT body FROM mesh.reports WHERE node = $1 AND received_at > mesh.mesh_now() - $2::interval)`, node, api.SilentAfter)
 }
 
 // IssueJoinToken creates a single-use token with which a machine can join the mesh. It implements

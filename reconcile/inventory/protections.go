@@ -2,11 +2,11 @@ package inventory
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/reconcile/work"
 )
@@ -60,7 +60,7 @@ const guardHost = "conditions-need-a-newer-controller.mesh.invalid"
 // A guard is a password that nobody can enter, since its user name starts with a colon. That of a module names a route which the module
 // lacks, so the older controller holds just this module back. That of previews takes the place of their password, and covers future ones.
 func (port) GuardConditions(ctx context.Context, tx pgx.Tx) (ids []string, _ error) {
-	err := tx.QueryRow(ctx, `
+	return store.Value[[]string](ctx, tx, "guard the conditions of routes against older controllers", `
 WITH guarded AS (
   SELECT DISTINCT previews, target, CASE WHEN previews THEN '' ELSE $1 END AS host, '' AS path FROM mesh.route_conditions WHERE unused_since IS NULL),
 released AS (
@@ -72,9 +72,5 @@ added AS (
   ON CONFLICT (previews, target, host, path) DO UPDATE
   SET username = CASE WHEN p.removed THEN '::' ELSE ':' END || ltrim(p.username, ':'), removed = false WHERE p.removed OR p.username NOT LIKE ':%'
   RETURNING id, username)
-SELECT ARRAY(SELECT id FROM added WHERE username = '::')`, guardHost).Scan(&ids)
-	if err != nil {
-		return nil, fmt.Errorf("guard the conditions of routes against older controllers: %w", err)
-	}
-	return ids, nil
+SELECT ARRAY(SELECT id FROM added WHERE username = '::')`, guardHost)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -18,11 +19,8 @@ const expiredInvitationTTL = 24 * time.Hour
 // pruneInvitations deletes unused invitations that expired more than expiredInvitationTTL ago.
 func pruneInvitations(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `DELETE FROM mesh.invitations WHERE broker IS NULL AND expires_at < mesh.mesh_now() - $1::interval`, expiredInvitationTTL)
-		if err != nil {
-			return fmt.Errorf("delete expired invitations: %w", err)
-		}
-		return nil
+		return store.Exec(ctx, tx, "delete expired invitations",
+			`DELETE FROM mesh.invitations WHERE broker IS NULL AND expires_at < mesh.mesh_now() - $1::interval`, expiredInvitationTTL)
 	})
 }
 

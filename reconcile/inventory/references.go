@@ -2,10 +2,10 @@ package inventory
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -45,28 +45,17 @@ func listRegistryReferences(ctx context.Context, _ *extension.Context, q extensi
 //
 // [LockAssignments] is weaker: its advisory lock blocks only other LockAssignments calls.
 func FreezeAssignments(ctx context.Context, tx pgx.Tx) error {
-	_, err := tx.Exec(ctx, `LOCK TABLE mesh.assignments IN SHARE MODE`)
-	if err != nil {
-		return fmt.Errorf("lock assignments: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "lock assignments", `LOCK TABLE mesh.assignments IN SHARE MODE`)
 }
 
 // FreezeManifests blocks the recording of manifests until tx ends.
 func FreezeManifests(ctx context.Context, tx pgx.Tx) error {
-	_, err := tx.Exec(ctx, `LOCK TABLE mesh.manifests IN SHARE MODE`)
-	if err != nil {
-		return fmt.Errorf("lock the manifests table: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "lock the manifests table", `LOCK TABLE mesh.manifests IN SHARE MODE`)
 }
 
 // ForgetManifests deletes the database rows of manifests that were deleted from the registry, so that they
 // cannot be pinned. Each entry of deletedRefs has the form "repository@digest".
 func ForgetManifests(ctx context.Context, tx pgx.Tx, deletedRefs []string) error {
-	_, err := tx.Exec(ctx, `DELETE FROM mesh.manifest_documents WHERE 'modules/' || module || '@' || digest = ANY($1)`, deletedRefs)
-	if err != nil {
-		return fmt.Errorf("delete database records of manifests removed from the registry: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete database records of manifests removed from the registry",
+		`DELETE FROM mesh.manifest_documents WHERE 'modules/' || module || '@' || digest = ANY($1)`, deletedRefs)
 }

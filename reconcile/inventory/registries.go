@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -74,13 +75,10 @@ func (r Registry) asArtifactStoreProvider() compose.InUse {
 
 // Registries returns all registries, starting with the installer's.
 func Registries(ctx context.Context, q Queryer) ([]Registry, error) {
-	rows, err := q.Query(ctx, `SELECT node, url, ca, fingerprint, in_use, shared FROM mesh.registries ORDER BY node`)
+	registries, err := store.Rows(ctx, q, pgx.RowToStructByPos[Registry], "list the mesh's registries",
+		`SELECT node, url, ca, fingerprint, in_use, shared FROM mesh.registries ORDER BY node`)
 	if err != nil {
-		return nil, fmt.Errorf("list the mesh's registries: %w", err)
-	}
-	registries, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Registry])
-	if err != nil {
-		return nil, fmt.Errorf("list the mesh's registries: %w", err)
+		return nil, err
 	}
 	linkSharedRegistries(registries)
 	return registries, nil
@@ -118,15 +116,11 @@ func RegistryOf(ctx context.Context, q Queryer, node string) (*Registry, error) 
 // PutRegistry creates or updates a registry. The first registry becomes active; after that only [UseRegistry]
 // changes the active one.
 func PutRegistry(ctx context.Context, tx pgx.Tx, r Registry) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "record registry "+r.Name(), `
 INSERT INTO mesh.registries (node, url, ca, fingerprint, in_use)
 VALUES ($1, $2, $3, $4, NOT EXISTS (SELECT FROM mesh.registries WHERE in_use))
 ON CONFLICT (node) DO UPDATE SET url = excluded.url, ca = excluded.ca, fingerprint = excluded.fingerprint,
   issued_at = excluded.issued_at`, r.Node, r.URL, r.CA, r.Fingerprint)
-	if err != nil {
-		return fmt.Errorf("record registry %s: %w", r.Name(), err)
-	}
-	return nil
 }
 
 // UseRegistry makes the registry on a node the active one.
@@ -166,8 +160,5 @@ func deleteRegistryRecord(ctx context.Context, c *extension.Context, tx pgx.Tx, 
 			Remedy: "run mesh push --behind, and mesh node forget for nodes that are permanently gone",
 		}
 	}
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.registries WHERE node = $1`, node); err != nil {
-		return fmt.Errorf("delete the record of the registry on node %s: %w", node, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the record of the registry on node "+node, `DELETE FROM mesh.registries WHERE node = $1`, node)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -19,11 +20,8 @@ func PredatesRestore(report schema.Report) bool { return report.Inventory[restor
 
 // SilentSinceRestore returns the sorted names of the nodes whose last report [PredatesRestore].
 func SilentSinceRestore(ctx context.Context, q Queryer) (nodes []string, err error) {
-	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM mesh.reports WHERE body->'inventory' ? $1 ORDER BY node)`, restoredReportKey).Scan(&nodes)
-	if err != nil {
-		return nil, fmt.Errorf("list the nodes that have not reported since the restore: %w", err)
-	}
-	return nodes, nil
+	return store.Value[[]string](ctx, q, "list the nodes that have not reported since the restore",
+		`SELECT ARRAY(SELECT node FROM mesh.reports WHERE body->'inventory' ? $1 ORDER BY node)`, restoredReportKey)
 }
 
 // resetAfterRestore removes state that a restore makes invalid.

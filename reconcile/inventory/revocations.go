@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/revocation"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -28,10 +29,10 @@ ON CONFLICT (holder) DO UPDATE SET count = r.count + 1, unsent_since = coalesce(
 
 // revokeTokensIfReplaced spares a machine that rejoins with its own sealing key, because only another key gets new tokens.
 func revokeTokensIfReplaced(ctx context.Context, c *extension.Context, tx pgx.Tx, by api.NodeAddIn) error {
-	var replaced bool
-	err := tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.nodes WHERE name = $1 AND sealing_key <> $2)`, by.Name, by.SealingKey).Scan(&replaced)
+	replaced, err := store.Value[bool](ctx, tx, "compare the keys of rejoining node "+by.Name,
+		`SELECT EXISTS (SELECT FROM mesh.nodes WHERE name = $1 AND sealing_key <> $2)`, by.Name, by.SealingKey)
 	if err != nil {
-		return fmt.Errorf("compare the keys of rejoining node %s: %w", by.Name, err)
+		return err
 	}
 	if !replaced {
 		return nil
@@ -41,29 +42,18 @@ func revokeTokensIfReplaced(ctx context.Context, c *extension.Context, tx pgx.Tx
 
 // TokenRevocations returns the number of revocations of the given holders, or else of all.
 func TokenRevocations(ctx context.Context, q Queryer, holders ...string) (counts map[string]int, _ error) {
-	err := q.QueryRow(ctx, `
-SELECT coalesce(jsonb_object_agg(holder, count), '{}') FROM mesh.token_revocations WHERE $1::text[] IS NULL OR holder = ANY($1)`, holders).Scan(&counts)
-	if err != nil {
-		return nil, fmt.Errorf("list the revoked registry tokens: %w", err)
-	}
-	return counts, nil
+	return store.Value[map[string]int](ctx, q, "list the revoked registry tokens", `
+SELECT coalesce(jsonb_object_agg(holder, count), '{}') FROM mesh.token_revocations WHERE $1::text[] IS NULL OR holder = ANY($1)`, holders)
 }
 
 // MarkRevocationsSent records that the registries have a result of [TokenRevocations].
 func MarkRevocationsSent(ctx context.Context, tx pgx.Tx, counts map[string]int) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.token_revocations SET unsent_since = NULL WHERE unsent_since IS NOT NULL AND count = ($1::jsonb->>holder)::int`, counts)
-	if err != nil {
-		return fmt.Errorf("record that the registries know the revoked tokens: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record that the registries know the revoked tokens",
+		`UPDATE mesh.token_revocations SET unsent_since = NULL WHERE unsent_since IS NOT NULL AND count = ($1::jsonb->>holder)::int`, counts)
 }
 
 // UnsentRevocations returns the nodes with a token that was revoked longer ago than age, and that a registry may still accept.
 func UnsentRevocations(ctx context.Context, q Queryer, age time.Duration) (nodes []string, _ error) {
-	err := q.QueryRow(ctx, `
-SELECT array_agg(DISTINCT split_part(holder, '/', 2)) FROM mesh.token_revocations WHERE unsent_since < mesh.mesh_now() - $1::interval`, age).Scan(&nodes)
-	if err != nil {
-		return nil, fmt.Errorf("list the revocations that the registries lack: %w", err)
-	}
-	return nodes, nil
+	return store.Value[[]string](ctx, q, "list the revocations that the registries lack", `
+SELECT array_agg(DISTINCT split_part(holder, '/', 2)) FROM mesh.token_revocations WHERE unsent_since < mesh.mesh_now() - $1::interval`, age)
 }

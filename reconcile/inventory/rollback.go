@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -66,26 +67,18 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 // endRollback removes a module's rollback pins if the manifest that is about to become current has another source than the
 // current one, or is the pinned one. A build of the same source, as on a newer base image, still has the rejected code.
 func endRollback(ctx context.Context, tx pgx.Tx, digest string, next schema.Manifest) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "end the rollback of module "+next.Module, `
 UPDATE mesh.assignments SET pinned = NULL, rolled_back = NULL WHERE module = $1 AND rolled_back <> $2
   AND (pinned = $2 OR NOT EXISTS (SELECT FROM mesh.manifests WHERE module = $1 AND document->'source'->>'tree' = nullif($3, '')))`,
 		next.Module, digest, next.Source.Tree)
-	if err != nil {
-		return fmt.Errorf("end the rollback of module %s: %w", next.Module, err)
-	}
-	return nil
 }
 
 // RollbackHolds reports whether a stored copy of a rollback's pin is still valid, because the module's current manifest has
 // the source of the rejected one. The assignments decide if registry cleanup has deleted that manifest.
 func RollbackHolds(ctx context.Context, q Queryer, module, rejected string) (holds bool, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[bool](ctx, q, "check the rollback of module "+module, `
 SELECT EXISTS (SELECT FROM mesh.assignments WHERE module = $1 AND rolled_back = $2) OR EXISTS (
   SELECT FROM mesh.manifests m JOIN mesh.manifest_documents d USING (module)
   WHERE module = $1 AND d.digest = $2 AND (m.digest = $2 OR m.document->'source'->>'tree' = nullif(d.document->'source'->>'tree', '')))`,
-		module, rejected).Scan(&holds)
-	if err != nil {
-		return false, fmt.Errorf("check the rollback of module %s: %w", module, err)
-	}
-	return holds, nil
+		module, rejected)
 }

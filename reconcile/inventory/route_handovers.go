@@ -2,9 +2,9 @@ package inventory
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
@@ -17,14 +17,13 @@ func checkPushedClaim(ctx context.Context, q Queryer, mesh compose.Mesh, claim c
 	if taken == nil || len(partners) == 0 {
 		return taken, nil
 	}
-	var passing []compose.RouteClaim
-	err := q.QueryRow(ctx, `
+	passing, err := store.Value[[]compose.RouteClaim](ctx, q, "list the routes of "+claim.Host+" that pass to "+claim.Module, `
 SELECT jsonb_agg(jsonb_build_object('Module', module, 'Host', host, 'Path', path)) FROM (
   SELECT module, host, path FROM mesh.routes WHERE host = $1 AND $2::jsonb ? module GROUP BY 1, 2, 3
   HAVING bool_and(NOT stopped AND (removed_in IS NOT NULL OR $2::jsonb->module ? node))
-  EXCEPT SELECT module, host, path FROM mesh.retained_routes) claims`, claim.Host, partners).Scan(&passing)
+  EXCEPT SELECT module, host, path FROM mesh.retained_routes) claims`, claim.Host, partners)
 	if err != nil {
-		return nil, fmt.Errorf("list the routes of %s that pass to %s: %w", claim.Host, claim.Module, err)
+		return nil, err
 	}
 	name := mesh.HostNames[claim.Host]
 	name.Claims = slices.DeleteFunc(slices.Clone(name.Claims), func(other compose.RouteClaim) bool { return slices.Contains(passing, other) })

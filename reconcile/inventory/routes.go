@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -109,23 +110,15 @@ WHERE r.route <> excluded.route OR r.removed_in IS NOT NULL OR r.stopped`, route
 
 // retainRoutes reserves the host names of a module that has just been stopped, until it starts.
 func retainRoutes(ctx context.Context, tx pgx.Tx, module string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "retain the routes of module "+module, `
 INSERT INTO mesh.retained_routes SELECT module, host, path, route FROM mesh.routes WHERE module = $1 AND removed_in IS NULL
 ORDER BY route->>'password-id' NULLS LAST, node ON CONFLICT DO NOTHING`, module)
-	if err != nil {
-		return fmt.Errorf("retain the routes of module %s: %w", module, err)
-	}
-	return nil
 }
 
 // RetainedRoutes returns the routes of the stopped modules, including those without a node.
 func RetainedRoutes(ctx context.Context, q Queryer) (byModule map[string][]schema.Route, _ error) {
-	err := q.QueryRow(ctx, `
-SELECT jsonb_object_agg(module, list) FROM (SELECT module, jsonb_agg(route) AS list FROM mesh.retained_routes GROUP BY module) m`).Scan(&byModule)
-	if err != nil {
-		return nil, fmt.Errorf("list the routes of stopped modules: %w", err)
-	}
-	return byModule, nil
+	return store.Value[map[string][]schema.Route](ctx, q, "list the routes of stopped modules", `
+SELECT jsonb_object_agg(module, list) FROM (SELECT module, jsonb_agg(route) AS list FROM mesh.retained_routes GROUP BY module) m`)
 }
 
 // modulesWithoutContainers finds stopped modules by the declaration. [Stopped] omits one whose start still runs its release job.
@@ -225,13 +218,9 @@ DELETE FROM mesh.routes WHERE node = $1 AND module <> ALL($3)
 
 // ReleaseRoutesOfSilentNodes deletes the dropped routes of nodes that have stopped reporting.
 func ReleaseRoutesOfSilentNodes(ctx context.Context, tx pgx.Tx) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "release the old routes of silent nodes", `
 DELETE FROM mesh.routes WHERE removed_in IS NOT NULL
   AND node NOT IN (SELECT node FROM mesh.reports WHERE received_at > mesh.mesh_now() - $1::interval)`, api.SilentAfter)
-	if err != nil {
-		return fmt.Errorf("release the old routes of silent nodes: %w", err)
-	}
-	return nil
 }
 
 // InvalidateRouted schedules new declarations for the nodes that are assigned a module with routes.
@@ -264,11 +253,8 @@ func ShareHost(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.Shar
 
 // SharedHosts lists the shared host names in alphabetical order.
 func SharedHosts(ctx context.Context, q Queryer) ([]api.SharedHost, error) {
-	rows, err := q.Query(ctx, `SELECT host, modules FROM mesh.shared_hosts ORDER BY host`)
-	if err != nil {
-		return nil, fmt.Errorf("list shared host names: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.SharedHost])
+	return store.Rows(ctx, q, pgx.RowToStructByPos[api.SharedHost], "list shared host names",
+		`SELECT host, modules FROM mesh.shared_hosts ORDER BY host`)
 }
 
 func addHostNamesAndPasswords(ctx context.Context, q Queryer, mesh *compose.Mesh) error {

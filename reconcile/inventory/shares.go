@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -120,8 +121,5 @@ func shareProblem(mesh compose.Mesh, module, provision, owner string) string {
 
 // DeleteShares removes an unassigned module's access to other modules' databases.
 func DeleteShares(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.database_shares WHERE module = $1`, module); err != nil {
-		return fmt.Errorf("delete the database shares of module %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the database shares of module "+module, `DELETE FROM mesh.database_shares WHERE module = $1`, module)
 }

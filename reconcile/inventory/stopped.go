@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -15,10 +16,7 @@ import (
 
 // Stopped returns the sorted names of the modules that an operator has stopped.
 func Stopped(ctx context.Context, q Queryer) (modules []string, err error) {
-	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT module FROM mesh.stopped_modules ORDER BY module)`).Scan(&modules); err != nil {
-		return nil, fmt.Errorf("list stopped modules: %w", err)
-	}
-	return modules, nil
+	return store.Value[[]string](ctx, q, "list stopped modules", `SELECT ARRAY(SELECT module FROM mesh.stopped_modules ORDER BY module)`)
 }
 
 // CheckNotStopped returns a not-found error if a module is stopped. Call it to explain a missing container, service

@@ -9,18 +9,18 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // readReportedPaths returns the files outside volumes from the last reports of a module's nodes. An empty module selects all.
 func readReportedPaths(ctx context.Context, q Queryer, module string) (all []api.WrittenPath, _ error) {
-	var reported map[string]json.RawMessage
-	err := q.QueryRow(ctx, `
+	reported, err := store.Value[map[string]json.RawMessage](ctx, q, "list the data outside volumes", `
 SELECT jsonb_strip_nulls(jsonb_object_agg(node, body->'inventory'->$2::text->'paths')) FROM mesh.reports
-WHERE $1 = '' OR node IN (SELECT node FROM mesh.assignments WHERE module = $1)`, module, written.InventoryKey).Scan(&reported)
+WHERE $1 = '' OR node IN (SELECT node FROM mesh.assignments WHERE module = $1)`, module, written.InventoryKey)
 	if err != nil {
-		return nil, fmt.Errorf("list the data outside volumes: %w", err)
+		return nil, err
 	}
 	for _, node := range slices.Sorted(maps.Keys(reported)) {
 		var paths []api.WrittenPath

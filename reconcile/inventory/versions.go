@@ -2,10 +2,10 @@ package inventory
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -15,16 +15,12 @@ func RestoreDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, domain 
 	if err := AddDomain(ctx, c, tx, domain); err != nil {
 		return err
 	}
-	if _, err := tx.Exec(ctx, `UPDATE mesh.domains SET is_default = $2 WHERE host = $1`, domain.Host, domain.Default); err != nil {
-		return fmt.Errorf("restore host name %s: %w", domain.Host, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "restore host name "+domain.Host,
+		`UPDATE mesh.domains SET is_default = $2 WHERE host = $1`, domain.Host, domain.Default)
 }
 
 // RestoreGrants gives an unassigned module the grants that it had.
 func RestoreGrants(ctx context.Context, tx pgx.Tx, module string, grants []string) error {
-	if _, err := tx.Exec(ctx, `INSERT INTO mesh.module_grants (module, name) SELECT $1, unnest($2::text[]) ON CONFLICT DO NOTHING`, module, grants); err != nil {
-		return fmt.Errorf("restore the grants of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "restore the grants of "+module,
+		`INSERT INTO mesh.module_grants (module, name) SELECT $1, unnest($2::text[]) ON CONFLICT DO NOTHING`, module, grants)
 }

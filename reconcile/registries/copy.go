@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -220,15 +221,11 @@ func (c *registryCopy) updateProgress(progress registry.Replication) {
 
 func (c *registryCopy) saveCopyProgress(ctx context.Context) error {
 	return c.run.Tx(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `
+		return store.Exec(ctx, tx, fmt.Sprintf("save progress of the copy to registry %q", c.to.Name()), `
 UPDATE mesh.registry_copies SET state = $2, done = $3, total = $4, bytes = $5, message = left($6, 2000), missing = coalesce($7::text[], '{}'),
   source = $9, completed_at = CASE WHEN $2 = 'done' THEN mesh.mesh_now() ELSE completed_at END
 WHERE node = $1 AND asked_at = $8`,
 			c.to.Node, c.job.State, c.job.Done, c.job.Total, c.job.Bytes, c.job.Message, c.job.Missing, c.job.Asked, c.job.source)
-		if err != nil {
-			return fmt.Errorf("save progress of the copy to registry %q: %w", c.to.Name(), err)
-		}
-		return nil
 	})
 }
 
@@ -269,9 +266,5 @@ func (r *Registries) copyRegistryContent(ctx context.Context, from, to inventory
 // deleteRegistryCopyRecords deletes the records of all registry-to-registry copy jobs after a restore from
 // backup. The records are obsolete, because a restore replaces the source registry.
 func deleteRegistryCopyRecords(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
-	_, err := tx.Exec(ctx, `DELETE FROM mesh.registry_copies`)
-	if err != nil {
-		return fmt.Errorf("delete the status of registry copy jobs: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the status of registry copy jobs", `DELETE FROM mesh.registry_copies`)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -52,25 +53,17 @@ func (r *Registries) recordCopyRequest(ctx context.Context, c *extension.Context
 			return err
 		}
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, fmt.Sprintf("store request to copy content to registry %q", to.Name()), `
 INSERT INTO mesh.registry_copies AS c (node, source, use, state) VALUES ($1, $2, $3, 'copying')
 ON CONFLICT (node) DO UPDATE SET source = excluded.source, use = excluded.use, state = excluded.state, message = '',
   missing = '{}', done = 0, total = 0, bytes = 0, asked_at = excluded.asked_at`, to.Node, source, in.Use)
-	if err != nil {
-		return fmt.Errorf("store request to copy content to registry %q: %w", to.Name(), err)
-	}
-	return nil
 }
 
 // skipFinalCopy cancels the last step of a registry move: copying leftover content from the old registry
 // after the switch. This lets the move finish when the old registry is permanently unavailable.
 func skipFinalCopy(ctx context.Context, tx pgx.Tx, to inventory.Registry) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, fmt.Sprintf("record the request to switch to registry %q without copying the remaining content", to.Name()), `
 UPDATE mesh.registry_copies SET source = node, state = 'copying', message = '', asked_at = mesh.mesh_now() WHERE node = $1 AND state <> 'done'`, to.Node)
-	if err != nil {
-		return fmt.Errorf("record the request to switch to registry %q without copying the remaining content: %w", to.Name(), err)
-	}
-	return nil
 }
 
 // lockRegistryMoves serialises requests for `mesh registry move` and changes of the active registry, until tx

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/pressure"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -114,10 +115,8 @@ FROM mesh.retentions WHERE asked_by = '' AND grace = interval '0'`, relieveInter
 
 // restartGracePeriods runs after a restore of the mesh, because content may have been needed again since the backup.
 func restartGracePeriods(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
-	if _, err := tx.Exec(ctx, `WITH runs AS (DELETE FROM mesh.retentions WHERE asked_by = '' OR erases <> '{}') DELETE FROM mesh.unneeded`); err != nil {
-		return fmt.Errorf("restart the grace periods of registry content: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "restart the grace periods of registry content",
+		`WITH runs AS (DELETE FROM mesh.retentions WHERE asked_by = '' OR erases <> '{}') DELETE FROM mesh.unneeded`)
 }
 
 // confirmPlan starts the deletions of a run that the controller has started. A plan that is out of date is left to the next run.

@@ -110,14 +110,10 @@ func (s *retentionStep) handleStepError(ctx context.Context, err error) error {
 // setState saves the retention run's new state. It also clears the run's error message, unless one of its
 // deletions failed: the operator needs to see why.
 func (s *retentionStep) setState(ctx context.Context, tx pgx.Tx, state string, freed *api.Freed) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "update state of retention run "+s.ID, `
 UPDATE mesh.retentions SET state = $2, freed = $3,
   trouble = CASE WHEN EXISTS (SELECT FROM mesh.retention_items WHERE retention = id AND state = 'failed') THEN trouble ELSE '' END
 WHERE id = $1`, s.ID, state, freed)
-	if err != nil {
-		return fmt.Errorf("update state of retention run %s: %w", s.ID, err)
-	}
-	return nil
 }
 
 // errConcurrentDelete means that another retention run deleted content while this one was scanning the
@@ -284,14 +280,10 @@ func (s *retentionStep) deleteNextBatch(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		rows, err := tx.Query(ctx, `
+		items, err := store.Rows(ctx, tx, pgx.RowToStructByPos[pendingDeletion], "load pending deletions for retention run "+s.ID, `
 SELECT position, repository, digest, earlier FROM mesh.retention_items WHERE retention = $1 AND state = '' ORDER BY position LIMIT $2`, s.ID, batchItems)
 		if err != nil {
-			return fmt.Errorf("load pending deletions for retention run %s: %w", s.ID, err)
-		}
-		items, err := pgx.CollectRows(rows, pgx.RowToStructByPos[pendingDeletion])
-		if err != nil {
-			return fmt.Errorf("load pending deletions for retention run %s: %w", s.ID, err)
+			return err
 		}
 		if len(items) == 0 {
 			return s.setState(ctx, tx, api.RetentionCollecting, nil)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -69,15 +70,8 @@ FROM mesh.retentions WHERE id = $1`, id).Scan(&r.ID, &r.State, &r.Keep, &r.Grace
 }
 
 func readPlanItems(ctx context.Context, q inventory.Queryer, id string) ([]api.RetentionItem, error) {
-	rows, err := q.Query(ctx, `SELECT repository, digest, bytes, since FROM mesh.retention_items WHERE retention = $1 ORDER BY position`, id)
-	if err != nil {
-		return nil, fmt.Errorf("load planned deletions for retention run %s: %w", id, err)
-	}
-	items, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.RetentionItem])
-	if err != nil {
-		return nil, fmt.Errorf("load planned deletions for retention run %s: %w", id, err)
-	}
-	return items, nil
+	return store.Rows(ctx, q, pgx.RowToStructByPos[api.RetentionItem], "load planned deletions for retention run "+id,
+		`SELECT repository, digest, bytes, since FROM mesh.retention_items WHERE retention = $1 ORDER BY position`, id)
 }
 
 // saveRetentionPlan stores what a retention run plans to delete, if the run still exists. It always updates

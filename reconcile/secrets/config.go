@@ -15,6 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/internal/protocol/configlimits"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -75,12 +76,8 @@ func readConfig(ctx context.Context, q extension.Queryer, owner string, revision
 // VariableIDs returns, by name, a random ID for each value in a revision of a module's config. The ID changes with the value. A
 // revision that is no longer retained has no variables.
 func VariableIDs(ctx context.Context, q extension.Queryer, module string, revision int) (ids map[string]string, err error) {
-	err = q.QueryRow(ctx, `
-SELECT jsonb_object_agg(key, value->>'id') FROM mesh.configs, jsonb_each(variables) WHERE (owner, revision) = ($1, $2)`, module, revision).Scan(&ids)
-	if err != nil {
-		return nil, fmt.Errorf("list the variables of %s: %w", module, err)
-	}
-	return ids, nil
+	return store.Value[map[string]string](ctx, q, "list the variables of "+module, `
+SELECT jsonb_object_agg(key, value->>'id') FROM mesh.configs, jsonb_each(variables) WHERE (owner, revision) = ($1, $2)`, module, revision)
 }
 
 func (s *Secrets) configMethods() []extension.Method {
@@ -209,12 +206,11 @@ func (s *Secrets) editConfig(config storedConfig, in api.ConfigChangeIn, by stri
 
 // storeConfig adds a revision and selects it. It deletes the oldest revisions, and the copies that only they had.
 func storeConfig(ctx context.Context, tx pgx.Tx, owner string, config storedConfig) error {
-	var revision int
-	err := tx.QueryRow(ctx, `
+	revision, err := store.Value[int](ctx, tx, "store the config of "+owner, `
 INSERT INTO mesh.configs (owner, revision, variables) SELECT $1, coalesce(max(revision), 0) + 1, $2 FROM mesh.configs WHERE owner = $1
-RETURNING revision`, owner, config).Scan(&revision)
+RETURNING revision`, owner, config)
 	if err != nil {
-		return fmt.Errorf("store the config of %s: %w", owner, err)
+		return err
 	}
 	if err := deleteConfigs(ctx, tx, owner, revision-configRevisions); err != nil {
 		return err
@@ -224,13 +220,9 @@ RETURNING revision`, owner, config).Scan(&revision)
 
 // deleteConfigs deletes the revisions of a config up to one, and the copies of the values that only they have.
 func deleteConfigs(ctx context.Context, tx pgx.Tx, owner string, upTo int) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "delete old configs of "+owner, `
 WITH deleted AS (DELETE FROM mesh.configs WHERE owner = $1 AND revision <= $2 RETURNING variables)
 DELETE FROM mesh.config_copies WHERE value_id IN (
   SELECT value->>'id' FROM deleted, jsonb_each(variables)
   EXCEPT SELECT value->>'id' FROM mesh.configs, jsonb_each(variables) WHERE owner = $1 AND revision > $2)`, owner, upTo)
-	if err != nil {
-		return fmt.Errorf("delete old configs of %s: %w", owner, err)
-	}
-	return nil
 }

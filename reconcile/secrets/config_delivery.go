@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -29,11 +30,11 @@ func (n *nodeSecrets) ensureConfig(ctx context.Context, mesh compose.Mesh, a com
 		return nil, err
 	}
 	maps.Copy(config, own)
-	var copies map[string]schema.Sealed
-	err = n.tx.QueryRow(ctx, `SELECT jsonb_object_agg(value_id, sealed) FROM mesh.config_copies WHERE (node, module) = ($1, $2)`,
-		n.recipient.node, a.Module).Scan(&copies)
+	copies, err := store.Value[map[string]schema.Sealed](ctx, n.tx, "read the sealed config of "+a.Module,
+		`SELECT jsonb_object_agg(value_id, sealed) FROM mesh.config_copies WHERE (node, module) = ($1, $2)`,
+		n.recipient.node, a.Module)
 	if err != nil {
-		return nil, fmt.Errorf("read the sealed config of %s: %w", a.Module, err)
+		return nil, err
 	}
 	variables := make([]compose.Variable, len(config))
 	for i, name := range slices.Sorted(maps.Keys(config)) {

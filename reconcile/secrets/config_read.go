@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -61,10 +62,10 @@ func (s *Secrets) markPendingChanges(ctx context.Context, q extension.Queryer, m
 
 // EachVariable calls visit for the variables of all current configs, with the values of the plain ones. id changes with the value.
 func (s *Secrets) EachVariable(ctx context.Context, q extension.Queryer, visit func(config api.ConfigRef, v api.ConfigVariable, id string)) error {
-	var configs map[string]storedConfig
-	err := q.QueryRow(ctx, `SELECT jsonb_object_agg(owner, variables) FROM mesh.configs JOIN mesh.current_configs USING (owner, revision)`).Scan(&configs)
+	configs, err := store.Value[map[string]storedConfig](ctx, q, "read the current configs",
+		`SELECT jsonb_object_agg(owner, variables) FROM mesh.configs JOIN mesh.current_configs USING (owner, revision)`)
 	if err != nil {
-		return fmt.Errorf("read the current configs: %w", err)
+		return err
 	}
 	for owner, config := range configs {
 		module, _, previews := strings.Cut(owner, " ")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -100,12 +101,11 @@ func currentCreatePolicy(ctx context.Context, tx pgx.Tx, b compose.Binding) (str
 	if b.Access.Create != schema.CreateNever {
 		return b.Access.Create, nil
 	}
-	var awaitsCreation bool
-	err := tx.QueryRow(ctx, `
+	awaitsCreation, err := store.Value[bool](ctx, tx, "check whether database "+b.Access.Database+" exists", `
 SELECT EXISTS (SELECT FROM mesh.databases WHERE (module, provision, provider, node, name) = ($1, $2, $3, $4, $5) AND chosen AND NOT created)`,
-		b.Access.Owner, b.Provision, b.Module, b.Node, b.Access.Database).Scan(&awaitsCreation)
+		b.Access.Owner, b.Provision, b.Module, b.Node, b.Access.Database)
 	if err != nil {
-		return "", fmt.Errorf("check whether database %s exists: %w", b.Access.Database, err)
+		return "", err
 	}
 	if awaitsCreation {
 		return schema.CreateAlways, nil
@@ -205,15 +205,11 @@ func (s *Secrets) sealAsJSON(recipient recipientNode, module, name string, versi
 }
 
 func upsertCredential(ctx context.Context, tx pgx.Tx, consumer, node, provision string, r credentialRow) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store module "+consumer+"'s credential for required service "+provision+" on node "+node, `
 INSERT INTO mesh.credentials (consumer, node, provision, provider, provider_node, variant, landing, request, version)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
 ON CONFLICT (consumer, node, provision) DO UPDATE SET provider = excluded.provider,
   provider_node = excluded.provider_node, variant = excluded.variant, landing = excluded.landing,
   request = excluded.request, version = excluded.version, made_at = excluded.made_at`,
 		consumer, node, provision, r.provider, r.providerNode, r.variant, r.credential, r.grant, r.version)
-	if err != nil {
-		return fmt.Errorf("store module %s's credential for required service %s on node %s: %w", consumer, provision, node, err)
-	}
-	return nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -23,12 +24,8 @@ func Delete(ctx context.Context, tx pgx.Tx, in api.SecretRemoveIn) error {
 }
 
 func deleteSecret(ctx context.Context, tx pgx.Tx, owner, name string) (found bool, err error) {
-	err = tx.QueryRow(ctx, `
+	return store.Value[bool](ctx, tx, "delete secret "+name+" of "+owner, `
 WITH own AS (DELETE FROM mesh.secrets WHERE (module, name) = ($1, $2) RETURNING 1),
 shared AS (DELETE FROM mesh.shared_secrets WHERE (module, name) = ($1, $2) RETURNING 1)
-SELECT EXISTS (SELECT FROM own) OR EXISTS (SELECT FROM shared)`, owner, name).Scan(&found)
-	if err != nil {
-		return false, fmt.Errorf("delete secret %s of %s: %w", name, owner, err)
-	}
-	return found, nil
+SELECT EXISTS (SELECT FROM own) OR EXISTS (SELECT FROM shared)`, owner, name)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -101,11 +102,7 @@ func (s *Secrets) Delete(ctx context.Context, tx pgx.Tx, secret extension.Secret
 
 // DeleteByPrefix deletes the secrets in the built-in store whose names start with prefix.
 func DeleteByPrefix(ctx context.Context, tx pgx.Tx, prefix string) error {
-	_, err := tx.Exec(ctx, `DELETE FROM mesh.kept_secrets WHERE starts_with(name, $1)`, prefix)
-	if err != nil {
-		return fmt.Errorf("delete secrets whose names start with %s: %w", prefix, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete secrets whose names start with "+prefix, `DELETE FROM mesh.kept_secrets WHERE starts_with(name, $1)`, prefix)
 }
 
 func (s *Secrets) lookupExternalStore(secret extension.Secret) (extension.SecretStore, error) {

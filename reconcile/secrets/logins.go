@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
@@ -29,28 +30,21 @@ const isGrantedSQL = `(EXISTS (SELECT FROM mesh.pushed_logins p WHERE p.node = l
 
 // recordLogin copies the consumer's stored credential to mesh.logins.
 func recordLogin(ctx context.Context, tx pgx.Tx, consumer, node, provision string, access compose.Access) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "record the "+provision+" login of module "+consumer+" on node "+node, `
 INSERT INTO mesh.logins (consumer, node, provision, version, provider, provider_node, credential_info, request, owner, database, shared)
 SELECT consumer, node, provision, version, provider, provider_node, landing->>'info', request, $4, $5, $6
 FROM mesh.credentials WHERE (consumer, node, provision) = ($1, $2, $3)
 ON CONFLICT (consumer, node, provision, version) DO UPDATE SET provider = excluded.provider, provider_node = excluded.provider_node,
   credential_info = excluded.credential_info, request = excluded.request, owner = excluded.owner, database = excluded.database,
   shared = excluded.shared, made_at = excluded.made_at`, consumer, node, provision, access.Owner, access.Database, access.Create != "")
-	if err != nil {
-		return fmt.Errorf("record the %s login of module %s on node %s: %w", provision, consumer, node, err)
-	}
-	return nil
 }
 
 // lastLoginVersion returns the highest version that the consumer has had on the node, even if it has been
 // unassigned since.
 func lastLoginVersion(ctx context.Context, tx pgx.Tx, consumer, node, provision string) (version int, err error) {
-	err = tx.QueryRow(ctx, `SELECT coalesce(max(version), 0) FROM mesh.logins WHERE (consumer, node, provision) = ($1, $2, $3)`,
-		consumer, node, provision).Scan(&version)
-	if err != nil {
-		return 0, fmt.Errorf("read the %s logins of module %s on node %s: %w", provision, consumer, node, err)
-	}
-	return version, nil
+	return store.Value[int](ctx, tx, "read the "+provision+" logins of module "+consumer+" on node "+node,
+		`SELECT coalesce(max(version), 0) FROM mesh.logins WHERE (consumer, node, provision) = ($1, $2, $3)`,
+		consumer, node, provision)
 }
 
 // grantsSQL selects the grants for the providers on the nodes whose names meet a condition: each assigned consumer's
@@ -123,17 +117,13 @@ func ReplacedGrantsInUse(ctx context.Context, tx pgx.Tx, nodes []string) (map[st
 // of its consumers and providers are checked.
 func adoptCredentials(ctx context.Context, tx pgx.Tx, node string) (consumers []string, err error) {
 	type credential struct{ Consumer, Node, Provision, Provider, ProviderNode, Info, GrantInfo string }
-	rows, err := tx.Query(ctx, `
+	all, err := store.Rows(ctx, tx, pgx.RowToStructByPos[credential], "list the credentials of earlier releases", `
 SELECT consumer, node, provision, provider, provider_node, landing->>'info', request->>'info' FROM mesh.credentials c
 WHERE ($1::text = '' OR $1 IN (node, provider_node)) AND request IS NOT NULL AND NOT EXISTS (SELECT FROM mesh.logins l
   WHERE (c.consumer, c.node, c.provision, c.request) = (l.consumer, l.node, l.provision, l.request))
 ORDER BY consumer, node, provision`, node)
 	if err != nil {
-		return nil, fmt.Errorf("list the credentials of earlier releases: %w", err)
-	}
-	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[credential])
-	if err != nil {
-		return nil, fmt.Errorf("list the credentials of earlier releases: %w", err)
+		return nil, err
 	}
 	for _, c := range all {
 		consumers = append(consumers, c.Consumer)
@@ -171,11 +161,7 @@ DELETE FROM mesh.logins WHERE ctid IN (SELECT ctid FROM mesh.logins l
 
 // UsesSeveralDatabases reports whether the replicas of a module have different databases for one provision.
 func UsesSeveralDatabases(ctx context.Context, q extension.Queryer, module string) (several bool, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[bool](ctx, q, "count the databases of module "+module, `
 SELECT EXISTS (SELECT FROM mesh.logins l WHERE consumer = $1 AND `+isCurrentSQL+`
-  GROUP BY provision HAVING count(DISTINCT (database, provider, provider_node)) > 1)`, module).Scan(&several)
-	if err != nil {
-		return false, fmt.Errorf("count the databases of module %s: %w", module, err)
-	}
-	return several, nil
+  GROUP BY provision HAVING count(DISTINCT (database, provider, provider_node)) > 1)`, module)
 }

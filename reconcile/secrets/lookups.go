@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -28,12 +29,8 @@ func (*Secrets) SuppliedNames(ctx context.Context, q extension.Queryer, node str
 // IssuingNodes returns the provider nodes from which the given modules on node got their credentials. It
 // implements [extension.ModuleSecrets].
 func (*Secrets) IssuingNodes(ctx context.Context, q extension.Queryer, node string, modules []string) ([]string, error) {
-	rows, err := q.Query(ctx, `
+	nodes, err := store.Rows(ctx, q, pgx.RowTo[string], "list providers that issued credentials to modules on node "+node, `
 SELECT DISTINCT provider_node FROM mesh.credentials WHERE node = $1 AND consumer = ANY($2) AND request IS NOT NULL`, node, modules)
-	if err != nil {
-		return nil, fmt.Errorf("list providers that issued credentials to modules on node %s: %w", node, err)
-	}
-	nodes, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return nil, err
 	}
@@ -42,11 +39,7 @@ SELECT DISTINCT provider_node FROM mesh.credentials WHERE node = $1 AND consumer
 
 // OwnSecretNames returns the sorted names of the secrets that are stored for a module.
 func OwnSecretNames(ctx context.Context, tx pgx.Tx, module string) (names []string, err error) {
-	err = tx.QueryRow(ctx, `
+	return store.Value[[]string](ctx, tx, "list the secrets of module "+module, `
 SELECT ARRAY(SELECT name FROM mesh.secrets WHERE module = $1 UNION SELECT name FROM mesh.shared_secrets WHERE module = $1
-  UNION SELECT jsonb_object_keys(variables) FROM mesh.configs JOIN mesh.current_configs USING (owner, revision) WHERE owner = $1 ORDER BY 1)`, module).Scan(&names)
-	if err != nil {
-		return nil, fmt.Errorf("list the secrets of module %s: %w", module, err)
-	}
-	return names, nil
+  UNION SELECT jsonb_object_keys(variables) FROM mesh.configs JOIN mesh.current_configs USING (owner, revision) WHERE owner = $1 ORDER BY 1)`, module)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
 	"github.com/mesh-control/mesh/schema"
@@ -31,13 +32,9 @@ func (s *Secrets) TakeOver(ctx context.Context, tx pgx.Tx, old *Secrets, first m
 		return fmt.Errorf("seal the secrets of node %s to its new key: %w", first.Node, err)
 	}
 	// A login without its credential's info never counts as in use.
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "expire the logins and derived secrets", `
 WITH logins AS (UPDATE mesh.logins SET credential_info = ''), credentials AS (UPDATE mesh.credentials SET variant = '')
 UPDATE mesh.secrets SET variant = '' WHERE starts_with(variant, $1)`, issuedVariant(""))
-	if err != nil {
-		return fmt.Errorf("expire the logins and derived secrets: %w", err)
-	}
-	return nil
 }
 
 // reencryptFunc returns a value for the new key, with the same associated data.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
@@ -29,11 +30,7 @@ SELECT jsonb_agg(to_jsonb(e) - 'version'), array_agg(version::text) FROM (
 
 // Variables implements [ports.Secrets].
 func (port) Variables(ctx context.Context, q extension.Queryer) (all []ports.Variable, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[[]ports.Variable](ctx, q, "list the variables of configs", `
 SELECT jsonb_agg(jsonb_build_object('owner', owner, 'name', key, 'plain', value ? 'plain', 'by', value->'by', 'changed', value->'changed'))
-FROM mesh.configs JOIN mesh.current_configs USING (owner, revision), jsonb_each(variables)`).Scan(&all)
-	if err != nil {
-		return nil, fmt.Errorf("list the variables of configs: %w", err)
-	}
-	return all, nil
+FROM mesh.configs JOIN mesh.current_configs USING (owner, revision), jsonb_each(variables)`)
 }

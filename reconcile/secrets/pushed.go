@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -32,11 +33,11 @@ ON CONFLICT (node) DO UPDATE SET epoch = $2, generation = $3, credentials = $4, 
 	if len(grants) == 0 {
 		return work.QueueExec(ctx, tx, "record the logins pushed to node "+d.Node, upsertSQL, d.Node, d.Epoch, d.Generation, credentials, grants)
 	}
-	var before []string
-	err := tx.QueryRow(ctx, `WITH before AS (SELECT grants FROM mesh.pushed_logins WHERE node = $1)`+upsertSQL+`
-RETURNING (SELECT grants FROM before)`, d.Node, d.Epoch, d.Generation, credentials, grants).Scan(&before)
+	before, err := store.Value[[]string](ctx, tx, "record the logins pushed to node "+d.Node,
+		`WITH before AS (SELECT grants FROM mesh.pushed_logins WHERE node = $1)`+upsertSQL+`
+RETURNING (SELECT grants FROM before)`, d.Node, d.Epoch, d.Generation, credentials, grants)
 	if err != nil {
-		return fmt.Errorf("record the logins pushed to node %s: %w", d.Node, err)
+		return err
 	}
 	added := slices.DeleteFunc(grants, func(info string) bool { return slices.Contains(before, info) })
 	return forEachDatabase(ctx, tx, `true`, d.Node, added, recordUnlessLeft)
@@ -118,12 +119,11 @@ func confirmDespiteFailure(ctx context.Context, tx pgx.Tx, report schema.Report)
 	if !api.ApplyFailed(report.Outcome) {
 		return nil
 	}
-	var grants []string
-	err := tx.QueryRow(ctx, `
+	grants, err := store.Value[[]string](ctx, tx, "read the grants pushed to node "+report.Node, `
 SELECT (SELECT grants FROM mesh.pushed_logins WHERE (node, epoch, generation) = ($1, $2, $3)
-  AND EXISTS (SELECT FROM mesh.databases WHERE node IN ($1, '*') AND NOT created))`, report.Node, report.Epoch, report.Seen).Scan(&grants)
+  AND EXISTS (SELECT FROM mesh.databases WHERE node IN ($1, '*') AND NOT created))`, report.Node, report.Epoch, report.Seen)
 	if err != nil {
-		return fmt.Errorf("read the grants pushed to node %s: %w", report.Node, err)
+		return err
 	}
 	return forEachDatabase(ctx, tx, isCurrentSQL, report.Node, grants, func(ctx context.Context, tx pgx.Tx, d compose.Database) error {
 		if outcome, _ := report.ModuleOutcome(d.Provider, report.Seen); outcome != api.NodeApplied || len(report.RefusedGrants(d.Provider)) > 0 {

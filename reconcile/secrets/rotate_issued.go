@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/pki/issuer"
 	"github.com/mesh-control/mesh/internal/protocol/revocation"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
@@ -18,10 +19,8 @@ import (
 )
 
 func readGeneration(ctx context.Context, q inventory.Queryer, name string) (generation int, _ error) {
-	if err := q.QueryRow(ctx, `SELECT coalesce(max(generation), 0) FROM mesh.issued_generations WHERE name = $1`, name).Scan(&generation); err != nil {
-		return 0, fmt.Errorf("read how often the secret %s was rotated: %w", name, err)
-	}
-	return generation, nil
+	return store.Value[int](ctx, q, "read how often the secret "+name+" was rotated",
+		`SELECT coalesce(max(generation), 0) FROM mesh.issued_generations WHERE name = $1`, name)
 }
 
 // CurrentIssuer returns the source of a derived secret since its last rotation.

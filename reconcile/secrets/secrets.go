@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki/issuer"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -75,17 +76,13 @@ func (s *Secrets) storeSecretVersion(ctx context.Context, tx pgx.Tx, recipient r
 	if err != nil {
 		return err
 	}
-	_, err = tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store secret "+next.name+" for module "+next.module+" on node "+next.node, `
 INSERT INTO mesh.secrets (node, module, name, origin, variant, recipient, info, sealed, version)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
 ON CONFLICT (node, module, name) DO UPDATE SET origin = excluded.origin, variant = excluded.variant,
   recipient = excluded.recipient, info = excluded.info, sealed = excluded.sealed,
   version = excluded.version, made_at = excluded.made_at`,
 		next.node, next.module, next.name, next.origin, next.variant, sealed.Recipient, sealed.Info, sealed.Data, next.version)
-	if err != nil {
-		return fmt.Errorf("store secret %s for module %s on node %s: %w", next.name, next.module, next.node, err)
-	}
-	return nil
 }
 
 // Give seals and stores an externally supplied secret, replacing any existing value.
@@ -134,17 +131,9 @@ func readPublicKeys(ctx context.Context, tx pgx.Tx, modules []string) ([]compose
 	if len(modules) == 0 {
 		return nil, nil
 	}
-	rows, err := tx.Query(ctx, `
+	return store.Rows(ctx, tx, pgx.RowToStructByPos[compose.PublicKey], "read the public keys of modules' key-pair secrets", `
 SELECT s.node, s.module, s.name, s.variant FROM mesh.secrets s JOIN mesh.nodes n ON n.name = s.node AND n.fingerprint = s.recipient
 WHERE s.module = ANY($1) AND s.variant <> '' ORDER BY s.node, s.module, s.name`, modules)
-	if err != nil {
-		return nil, fmt.Errorf("read the public keys of modules' key-pair secrets: %w", err)
-	}
-	keys, err := pgx.CollectRows(rows, pgx.RowToStructByPos[compose.PublicKey])
-	if err != nil {
-		return nil, fmt.Errorf("load the public keys of the key pairs generated for modules: %w", err)
-	}
-	return keys, nil
 }
 
 // ensureHostRegistryConfig returns the registry address and pull token to put in the node's declaration, or

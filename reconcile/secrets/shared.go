@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -33,16 +34,12 @@ func (s *Secrets) storeShared(ctx context.Context, tx pgx.Tx, key sharedKey, val
 		return err
 	}
 	encrypted := aead.Seal(nil, nil, value, key.associatedData()) //nolint:gosec // this cipher makes its own nonce
-	_, err = tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store shared secret "+key.name+" of module "+key.module, `
 WITH obsolete AS (DELETE FROM mesh.shared_secrets WHERE (module, name, origin) = ($1, $2, $3) AND version < `+pushedVersionSQL+`)
 INSERT INTO mesh.shared_secrets (module, name, origin, value, version)
 SELECT $1::text, $2::text, $3::text, $4::bytea, coalesce(max(version), 0) + 1 FROM mesh.shared_secrets
 WHERE (module, name, origin) = ($1, $2, $3) HAVING $5 OR count(*) = 0 ON CONFLICT DO NOTHING`,
 		key.module, key.name, key.origin, encrypted, replace)
-	if err != nil {
-		return fmt.Errorf("store shared secret %s of module %s: %w", key.name, key.module, err)
-	}
-	return nil
 }
 
 // rotateShared generates a new version of a shared secret. It does nothing if there is no such secret.
@@ -72,12 +69,9 @@ func recordPushedSecrets(ctx context.Context, tx pgx.Tx, d schema.Declaration) e
 	if len(infos) == 0 {
 		return nil
 	}
-	_, err := tx.Exec(ctx, `UPDATE mesh.shared_secret_copies SET pushed_at = mesh.mesh_now() WHERE node = $1 AND sealed->>'info' = ANY($2)`,
+	return store.Exec(ctx, tx, "record the shared secrets pushed to node "+d.Node,
+		`UPDATE mesh.shared_secret_copies SET pushed_at = mesh.mesh_now() WHERE node = $1 AND sealed->>'info' = ANY($2)`,
 		d.Node, infos)
-	if err != nil {
-		return fmt.Errorf("record the shared secrets pushed to node %s: %w", d.Node, err)
-	}
-	return nil
 }
 
 // ensureSharedSecret returns the node's copy of a shared secret, or nil if an operator has yet to supply it.

@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
@@ -74,12 +74,11 @@ func originOf(given bool) string {
 
 // pushedValue returns the last pushed value of a shared secret, or else the newest. It is nil if there is none that can be read.
 func (s *Secrets) pushedValue(ctx context.Context, q extension.Queryer, key sharedKey) ([]byte, error) {
-	var encrypted []byte
-	err := q.QueryRow(ctx, `
+	encrypted, err := store.Value[[]byte](ctx, q, "read shared secret "+key.name+" of module "+key.module, `
 SELECT (SELECT value FROM mesh.shared_secrets WHERE (module, name, origin) = ($1, $2, $3)
-  ORDER BY (version = `+pushedVersionSQL+`) IS TRUE DESC, version DESC LIMIT 1)`, key.module, key.name, key.origin).Scan(&encrypted)
+  ORDER BY (version = `+pushedVersionSQL+`) IS TRUE DESC, version DESC LIMIT 1)`, key.module, key.name, key.origin)
 	if err != nil {
-		return nil, fmt.Errorf("read shared secret %s of module %s: %w", key.name, key.module, err)
+		return nil, err
 	}
 	aead, err := s.newAEAD()
 	if err != nil {
@@ -130,13 +129,9 @@ func (s *Secrets) ImportShared(ctx context.Context, tx pgx.Tx, module string, se
 	if err := s.storeShared(ctx, tx, key, secret.Value, true); err != nil {
 		return err
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "restore shared secret "+key.name+" of module "+module, `
 DELETE FROM mesh.shared_secrets WHERE (module, name, origin) = ($1, $2, $3)
   AND version < (SELECT max(version) FROM mesh.shared_secrets WHERE (module, name, origin) = ($1, $2, $3))`, key.module, key.name, key.origin)
-	if err != nil {
-		return fmt.Errorf("restore shared secret %s of module %s: %w", key.name, module, err)
-	}
-	return nil
 }
 
 // NodeSecretNames returns the sorted names of the secrets that have a value for each node, except those that Mesh issues for it.
@@ -179,16 +174,12 @@ func ExportNodeSecrets(
 
 // ImportNodeSecret stores a value that is already sealed to the node. The caller recomposes the module's nodes.
 func ImportNodeSecret(ctx context.Context, tx pgx.Tx, node, module, name string, secret moduleversion.NodeSecret) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "restore secret "+name+" of module "+module+" on node "+node, `
 INSERT INTO mesh.secrets AS s (node, module, name, origin, variant, recipient, info, sealed, version)
 SELECT name, $2::text, $3::text, $4::text, $5::text, $6::text, $7::text, $8::bytea, 1 FROM mesh.nodes WHERE name = $1
 ON CONFLICT (node, module, name) DO UPDATE SET origin = $4, variant = $5, recipient = $6, info = $7, sealed = $8,
   version = s.version + 1, made_at = excluded.made_at`,
 		node, module, name, originOf(secret.Given), secret.PublicKey, secret.Sealed.Recipient, secret.Sealed.Info, secret.Sealed.Data)
-	if err != nil {
-		return fmt.Errorf("restore secret %s of module %s on node %s: %w", name, module, node, err)
-	}
-	return nil
 }
 
 // ResealRequest returns what a client needs to seal a backup's secret to a node.

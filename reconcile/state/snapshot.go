@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -47,10 +48,7 @@ func lockAssignmentsAndNodes(ctx context.Context, tx pgx.Tx) error {
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return fmt.Errorf("lock assignments: %w", err)
 	}
-	if _, err := tx.Exec(ctx, `SELECT FROM mesh.nodes ORDER BY name FOR NO KEY UPDATE`); err != nil {
-		return fmt.Errorf("lock the database rows of all nodes: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "lock the database rows of all nodes", `SELECT FROM mesh.nodes ORDER BY name FOR NO KEY UPDATE`)
 }
 
 func readCurrentMeshConfig(ctx context.Context, c *extension.Context, tx pgx.Tx) (snapshot, error) {

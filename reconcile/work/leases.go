@@ -101,10 +101,7 @@ func scanLeaseCheckResult(row pgx.Row, name string, epoch int64) error {
 }
 
 func (l *Leases) ensureLeaseRows(ctx context.Context, names []string) error {
-	if _, err := l.pool.Exec(ctx, leaseCreateSQL, names); err != nil {
-		return fmt.Errorf("create leases in the database: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, l.pool, "create leases in the database", leaseCreateSQL, names)
 }
 
 // acquireFreeLeases tries to acquire each named lease, skipping any that are already held. It returns the
@@ -144,10 +141,7 @@ func (l *Leases) releaseLeases(ctx context.Context, held map[string]int64) error
 		return nil
 	}
 	names, epochs := splitLeaseNamesAndEpochs(held)
-	if _, err := l.pool.Exec(ctx, leaseReleaseSQL, l.holder, names, epochs); err != nil {
-		return fmt.Errorf("release leases: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, l.pool, "release leases", leaseReleaseSQL, l.holder, names, epochs)
 }
 
 func scanLeaseEpochs(rows pgx.Rows) (map[string]int64, error) {

@@ -93,13 +93,9 @@ func (m *workerLeases) desiredLeases(ctx context.Context) ([]string, error) {
 	if !m.sharded {
 		return wanted, nil
 	}
-	rows, err := m.pool.Query(ctx, workerLiveSQL, m.role)
+	live, err := store.Rows(ctx, m.pool, pgx.RowTo[string], "list live workers", workerLiveSQL, m.role)
 	if err != nil {
-		return nil, fmt.Errorf("list live workers: %w", err)
-	}
-	live, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	if err != nil {
-		return nil, fmt.Errorf("list live workers: %w", err)
+		return nil, err
 	}
 	for shard := range Shards {
 		if Owner(live, shard) == m.id {
@@ -241,10 +237,7 @@ func (m *workerLeases) deregister(ctx context.Context) error {
 	if err := m.leases.releaseLeases(ctx, surplus); err != nil {
 		return err
 	}
-	if _, err := m.pool.Exec(ctx, workerDeleteSQL, m.id); err != nil {
-		return fmt.Errorf("deregister worker %s: %w", m.id, err)
-	}
-	return nil
+	return store.Exec(ctx, m.pool, "deregister worker "+m.id, workerDeleteSQL, m.id)
 }
 
 // Owner uses rendezvous hashing to choose the worker for a queue shard. It returns "" if there are no

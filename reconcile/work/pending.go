@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/store"
 )
 
 // Queryer is a connection pool or a transaction.
@@ -35,16 +37,12 @@ func Pending(ctx context.Context, q Queryer, filter Filter) ([]string, error) {
 			keyKinds, keys = append(keyKinds, kind), append(keys, key)
 		}
 	}
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowTo[string], "list pending work", `
 SELECT key FROM (
   SELECT key, attempts, due FROM mesh.work WHERE kind = ANY($1)
   UNION ALL SELECT key, attempts, due FROM mesh.work WHERE (kind, key) IN (SELECT * FROM unnest($2::text[], $3::text[]))
 ) AS selected WHERE NOT $4 OR attempts = 0 AND due <= mesh.mesh_now() OR attempts BETWEEN 1 AND $6 LIMIT nullif($5::int, 0)`,
 		wholeKinds, keyKinds, keys, filter.Ready, filter.Limit, filter.Retries)
-	if err != nil {
-		return nil, fmt.Errorf("list pending work: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
 }
 
 // LastErrors returns those of a reconciler's keys that are due or await a retry, each with its last error, which may be empty.

@@ -103,10 +103,7 @@ func (q *Queue) enqueue(ctx context.Context, tx pgx.Tx, kind string, keys []stri
 	}
 	// tx was not opened by Transact, so it has no after-commit hooks. Wake the workers with NOTIFY instead,
 	// which PostgreSQL delivers on commit.
-	if _, err := tx.Exec(ctx, `SELECT pg_notify($1, '')`, channel); err != nil {
-		return fmt.Errorf("notify workers of new work queue items: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "notify workers of new work queue items", `SELECT pg_notify($1, '')`, channel)
 }
 
 // wakeWorkers wakes the named reconciler in this process and schedules a PostgreSQL NOTIFY for other
@@ -140,8 +137,5 @@ func trySignal(c chan struct{}) {
 // RewindDueTimes subtracts the given duration from the due time of all queued work. Call it after the
 // database's clock jumps backwards, so that the jump does not delay the work.
 func RewindDueTimes(ctx context.Context, pool *store.Pool, by time.Duration) error {
-	if _, err := pool.Exec(ctx, `UPDATE mesh.work SET due = due - $1::interval`, by); err != nil {
-		return fmt.Errorf("adjust due times of queued work: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, pool, "adjust due times of queued work", `UPDATE mesh.work SET due = due - $1::interval`, by)
 }

@@ -337,10 +337,10 @@ func (r *Runner) Tick(ctx context.Context, name string) (int, error) {
 		return 0, fmt.Errorf("renew leases for reconciler %s: %w", name, err)
 	}
 	// A simulation has few keys, and would spend a third of its database time looking into empty shards.
-	var shards []int16
-	err := r.config.Store.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT shard FROM mesh.work WHERE kind = $1 AND due <= mesh.mesh_now())`, name).Scan(&shards)
+	shards, err := store.Value[[]int16](ctx, r.config.Store, "list the shards with work for reconciler "+name,
+		`SELECT ARRAY(SELECT DISTINCT shard FROM mesh.work WHERE kind = $1 AND due <= mesh.mesh_now())`, name)
 	if err != nil {
-		return 0, fmt.Errorf("list the shards with work for reconciler %s: %w", name, err)
+		return 0, err
 	}
 	items, err := r.takeDueItems(ctx, l, shards)
 	if err != nil {

@@ -102,10 +102,7 @@ func QueueExec(ctx context.Context, tx pgx.Tx, operation, sql string, args ...an
 		}
 		return nil
 	}
-	if _, err := tx.Exec(ctx, sql, args...); err != nil {
-		return fmt.Errorf("%s: %w", operation, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, operation, sql, args...)
 }
 
 // QueueQueryRow is like [QueueExec], but for a query that returns one row. The row is scanned into the given

@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -75,10 +76,7 @@ func abandonUpdates(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ exte
 	if !exists {
 		return nil
 	}
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.key_updates`); err != nil {
-		return fmt.Errorf("drop the unfinished updates of credentials: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "drop the unfinished updates of credentials", `DELETE FROM mesh.key_updates`)
 }
 
 type change struct {

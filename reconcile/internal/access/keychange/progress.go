@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/dispatch"
@@ -40,10 +41,8 @@ type sentModule struct {
 }
 
 func readUpdates(ctx context.Context, q extension.Queryer) (byNode map[string]*nodeUpdate, _ error) {
-	if err := q.QueryRow(ctx, `SELECT jsonb_object_agg(node, progress) FROM mesh.key_updates`).Scan(&byNode); err != nil {
-		return nil, fmt.Errorf("list the nodes that need new credentials: %w", err)
-	}
-	return byNode, nil
+	return store.Value[map[string]*nodeUpdate](ctx, q, "list the nodes that need new credentials",
+		`SELECT jsonb_object_agg(node, progress) FROM mesh.key_updates`)
 }
 
 func (u *nodeUpdate) remaining() []string {

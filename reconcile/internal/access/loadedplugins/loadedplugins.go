@@ -93,15 +93,11 @@ func remedy(id string) string {
 
 // RecordStart makes the plugins required. Call it once all of them have started.
 func (c Controller) RecordStart(ctx context.Context, pool *store.Pool) error {
-	_, err := pool.Exec(ctx, `
+	return store.Exec(ctx, pool, "record the controller's plugins", `
 WITH started AS (INSERT INTO mesh.started_controllers (version, plugins) VALUES ($1, $2::text[]) ON CONFLICT DO NOTHING RETURNING 1),
   removed AS (DELETE FROM mesh.required_plugins WHERE forgotten AND id <> ALL ($2::text[]))
 INSERT INTO mesh.required_plugins (id) SELECT unnest($2::text[])
 ON CONFLICT (id) DO UPDATE SET forgotten = false WHERE EXISTS (SELECT FROM started)`, c.Version, c.ids())
-	if err != nil {
-		return fmt.Errorf("record the controller's plugins: %w", err)
-	}
-	return nil
 }
 
 func (c Controller) list(ctx context.Context, q extension.Queryer) (api.Plugins, error) {

@@ -140,14 +140,10 @@ func (u *identity) addGroups(all claims, name string) {
 // taken gets a suffix, so a reassigned email address does not inherit another person's name.
 func (u identity) operatorName(ctx context.Context, tx pgx.Tx) (name string, err error) {
 	plain, sum := operatorPrefix+u.label, sha256.Sum256([]byte(u.issuer+" "+u.subject))
-	err = tx.QueryRow(ctx, `
+	return store.Value[string](ctx, tx, "look up the operator for OIDC subject "+u.subject, `
 SELECT coalesce((SELECT operator FROM mesh.oidc_identities WHERE issuer = $1 AND subject = $2),
   CASE WHEN EXISTS (SELECT FROM mesh.oidc_identities WHERE operator = $3) OR EXISTS (SELECT FROM mesh.operators WHERE name = $3) THEN $4 ELSE $3 END)`,
-		u.issuer, u.subject, plain, fmt.Sprintf("%s~%x", plain, sum[:4])).Scan(&name)
-	if err != nil {
-		return "", fmt.Errorf("look up the operator for OIDC subject %s: %w", u.subject, err)
-	}
-	return name, nil
+		u.issuer, u.subject, plain, fmt.Sprintf("%s~%x", plain, sum[:4]))
 }
 
 // admit makes the user an operator with the roles of the user's groups, or returns [iam.ErrNoMappedGroup].

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/iam"
@@ -107,11 +108,7 @@ func (s *Service) AcceptInvitation(w http.ResponseWriter, r *http.Request, token
 
 // InvitedBy returns the other operators whose present password link the operator has issued.
 func InvitedBy(ctx context.Context, q extension.Queryer, operator string) (names []string, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[[]string](ctx, q, "list the password links that the operator has issued", `
 SELECT array_agg(name) FROM mesh.signin_passwords JOIN mesh.operators ON (name, token_sha256) = (operator, operator_token)
-WHERE invited_by = $1 AND name <> $1`, operator).Scan(&names)
-	if err != nil {
-		return nil, fmt.Errorf("list the password links that the operator has issued: %w", err)
-	}
-	return names, nil
+WHERE invited_by = $1 AND name <> $1`, operator)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -50,13 +51,9 @@ type PasswordOrigin struct {
 
 // Passwords returns an entry for each operator who has a password. The caller must check who may see them.
 func (s *Service) Passwords(ctx context.Context) (origins map[string]*PasswordOrigin, err error) {
-	err = s.host.Store.QueryRow(ctx, `
+	return store.Value[map[string]*PasswordOrigin](ctx, s.host.Store, "list the operators who have a password", `
 SELECT coalesce(jsonb_object_agg(o.name, jsonb_build_object('InvitedBy', p.invited_by)), '{}')
-FROM mesh.signin_passwords p JOIN mesh.operators o ON (o.name, o.token_sha256) = (p.operator, p.operator_token)`).Scan(&origins)
-	if err != nil {
-		return nil, fmt.Errorf("list the operators who have a password: %w", err)
-	}
-	return origins, nil
+FROM mesh.signin_passwords p JOIN mesh.operators o ON (o.name, o.token_sha256) = (p.operator, p.operator_token)`)
 }
 
 // verify checks a login. It holds no database connection while it waits for the hash.

@@ -14,6 +14,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/iam"
@@ -48,10 +49,8 @@ func scanSettings(row pgx.Row) (settings api.SignInSettings, err error) {
 }
 
 func storeSettings(ctx context.Context, tx pgx.Tx, settings api.SignInSettings) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.signin_settings SET public_url = $1, oidc = $2`, settings.PublicURL, settings.OIDC); err != nil {
-		return fmt.Errorf("store the sign-in settings: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "store the sign-in settings",
+		`UPDATE mesh.signin_settings SET public_url = $1, oidc = $2`, settings.PublicURL, settings.OIDC)
 }
 
 // Settings returns the dashboard's public URL and the OIDC provider. The dashboard offers OIDC sign-in if the

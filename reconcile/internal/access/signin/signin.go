@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -77,10 +78,7 @@ func afterRestore(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extens
 
 // EndAllSessions signs every browser out, and revokes the unused links.
 func EndAllSessions(ctx context.Context, tx pgx.Tx) error {
-	if _, err := tx.Exec(ctx, `WITH links AS (DELETE FROM mesh.signin_links) DELETE FROM mesh.sessions`); err != nil {
-		return fmt.Errorf("delete all sessions and sign-in links: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete all sessions and sign-in links", `WITH links AS (DELETE FROM mesh.signin_links) DELETE FROM mesh.sessions`)
 }
 
 func pruneExpired(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (more bool, err error) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -54,15 +55,11 @@ func awaitDataOf(ctx context.Context, tx pgx.Tx, lostNode string, modules []stri
 			lost[module] = append(lost[module], survey.DataKind(part))
 		}
 	}
-	_, err = tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store the modules that wait for their data", `
 UPDATE mesh.backup_settings SET changed_at = mesh.mesh_now(), awaited = (
   SELECT coalesce(jsonb_object_agg(key, kinds), '{}') FROM (
     SELECT key, jsonb_agg(DISTINCT kind) AS kinds
     FROM unnest(ARRAY[awaited, $1::jsonb]) data, jsonb_each(data) module, jsonb_array_elements(module.value) kind GROUP BY key) merged)`, lost)
-	if err != nil {
-		return fmt.Errorf("store the modules that wait for their data: %w", err)
-	}
-	return nil
 }
 
 // resumeSchedule follows a restore, or a backup by which the operator has accepted the module's present data.
@@ -76,13 +73,9 @@ func (r runner) resumeSchedule(ctx context.Context, tx pgx.Tx) error {
 	case r.Kind != api.RunRestore || r.replacesUnusedVolume():
 		return nil
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "resume the backups of "+r.Module, `
 UPDATE mesh.backup_settings SET changed_at = mesh.mesh_now(), awaited = jsonb_set(awaited, ARRAY[$1::text], (awaited -> $1::text) - $2::text[])
 WHERE awaited -> $1::text ?| $2::text[]`, r.Module, kinds)
-	if err != nil {
-		return fmt.Errorf("resume the backups of %s: %w", r.Module, err)
-	}
-	return nil
 }
 
 func (a awaitedData) includes(module string) bool { return len(a[module]) > 0 }

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -175,10 +176,8 @@ func (r runner) seal(ctx context.Context, tx pgx.Tx, s step, access command.Back
 }
 
 func hasCapability(ctx context.Context, q extension.Queryer, node, capability string) (has bool, err error) {
-	if err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.nodes WHERE name = $1 AND $2 = ANY(capabilities))`, node, capability).Scan(&has); err != nil {
-		return false, fmt.Errorf("read the capabilities of node %s: %w", node, err)
-	}
-	return has, nil
+	return store.Value[bool](ctx, q, "read the capabilities of node "+node,
+		`SELECT EXISTS (SELECT FROM mesh.nodes WHERE name = $1 AND $2 = ANY(capabilities))`, node, capability)
 }
 
 // commandStatus is what a node has done with a command so far.

@@ -2,12 +2,12 @@ package appbackup
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -32,39 +32,26 @@ SELECT module FROM mesh.due_backups due WHERE start_at <= mesh.mesh_now()
 
 // markDue makes the schedule back up the modules, starting at the given time. They stay due until each has a backup.
 func markDue(ctx context.Context, tx pgx.Tx, modules []string, start time.Time) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store the backups that are due", `
 INSERT INTO mesh.due_backups (module, start_at) SELECT unnest($1::text[]), $2 ON CONFLICT (module) DO UPDATE SET start_at = $2`, modules, start)
-	if err != nil {
-		return fmt.Errorf("store the backups that are due: %w", err)
-	}
-	return nil
 }
 
 // clearDue ends the attempts for a module, or with "" for all.
 func clearDue(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.due_backups WHERE $1 IN ('', module)`, module); err != nil {
-		return fmt.Errorf("delete the backups that are no longer due: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the backups that are no longer due", `DELETE FROM mesh.due_backups WHERE $1 IN ('', module)`, module)
 }
 
 // postponeDue schedules another attempt for a module whose backup is due.
 func postponeDue(ctx context.Context, tx pgx.Tx, module string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "schedule another backup of "+module, `
 UPDATE mesh.due_backups SET failures = failures + 1, start_at = mesh.mesh_now() + least($2::interval * 2 ^ least(failures, 20), $3::interval)
 WHERE module = $1`, module, firstRetryDelay, maxRetryDelay)
-	if err != nil {
-		return fmt.Errorf("schedule another backup of %s: %w", module, err)
-	}
-	return nil
 }
 
 // resumeDue schedules another attempt for a backup that has given way to a release.
 func resumeDue(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.due_backups SET start_at = mesh.mesh_now() + $2::interval WHERE module = $1`, module, resumeDelay); err != nil {
-		return fmt.Errorf("schedule another backup of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "schedule another backup of "+module,
+		`UPDATE mesh.due_backups SET start_at = mesh.mesh_now() + $2::interval WHERE module = $1`, module, resumeDelay)
 }
 
 // updateDue follows a backup that has ended. An operator who cancels one does not want it back in a few minutes.
@@ -81,12 +68,8 @@ func (r *run) isRecorded() bool {
 
 // readMissed returns, by module, since when a backup has been due for too long.
 func readMissed(ctx context.Context, q extension.Queryer) (missed map[string]time.Time, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[map[string]time.Time](ctx, q, "list the missed backups", `
 SELECT jsonb_object_agg(module, since) FROM mesh.due_backups due WHERE since <= mesh.mesh_now() - CASE
   WHEN failures = 0 OR EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL AND module = due.module) THEN $2::interval ELSE $1::interval END`,
-		startGrace, finishGrace).Scan(&missed)
-	if err != nil {
-		return nil, fmt.Errorf("list the missed backups: %w", err)
-	}
-	return missed, nil
+		startGrace, finishGrace)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
@@ -55,17 +56,13 @@ func (r *run) recordEmptied(ctx context.Context, tx pgx.Tx, earlier []api.DataBa
 	for _, e := range emptied {
 		r.note(e.String() + "; " + e.remedy(r.Module))
 	}
-	if _, err := tx.Exec(ctx, `UPDATE mesh.backup_lists SET emptied = $2 WHERE module = $1`, r.Module, emptied); err != nil {
-		return fmt.Errorf("store the emptied volumes of %s: %w", r.Module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "store the emptied volumes of "+r.Module,
+		`UPDATE mesh.backup_lists SET emptied = $2 WHERE module = $1`, r.Module, emptied)
 }
 
 func readEmptied(ctx context.Context, q extension.Queryer, module string) (emptied []emptiedPart, _ error) {
-	if err := q.QueryRow(ctx, `SELECT (SELECT emptied FROM mesh.backup_lists WHERE module = $1)`, module).Scan(&emptied); err != nil {
-		return nil, fmt.Errorf("list the emptied volumes of %s: %w", module, err)
-	}
-	return emptied, nil
+	return store.Value[[]emptiedPart](ctx, q, "list the emptied volumes of "+module,
+		`SELECT (SELECT emptied FROM mesh.backup_lists WHERE module = $1)`, module)
 }
 
 // checkEmptied reports the emptied parts of the given modules.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/protocol/newkeys"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -33,13 +34,9 @@ func unscoped(secret extension.Secret) extension.Secret {
 
 // Unfinished describes the runs in progress, whose steps must all use the same target.
 func Unfinished(ctx context.Context, q extension.Queryer) (descriptions []string, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[[]string](ctx, q, "list the backups and restores in progress", `
 SELECT ARRAY(SELECT 'the ' || kind || ' of ' || module FROM mesh.backup_runs WHERE ended_at IS NULL
-  UNION ALL SELECT 'the recovery of the mesh' FROM mesh.recovery WHERE active ORDER BY 1)`).Scan(&descriptions)
-	if err != nil {
-		return nil, fmt.Errorf("list the backups and restores in progress: %w", err)
-	}
-	return descriptions, nil
+  UNION ALL SELECT 'the recovery of the mesh' FROM mesh.recovery WHERE active ORDER BY 1)`)
 }
 
 // ResealVersions keeps the secrets in backups and restore points usable on a node that gets a new key.

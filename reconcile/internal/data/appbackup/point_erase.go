@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/pressure"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -63,11 +64,8 @@ func (Points) Erase(ctx context.Context, c *extension.Context, tx pgx.Tx, module
 
 // SetTenant implements [restorepoint.Service]. The points of an earlier module of that name keep their tenant.
 func (Points) SetTenant(ctx context.Context, tx pgx.Tx, module, tenant string) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.restore_points SET tenant = $2 WHERE module = $1 AND tenant IS NULL`, module, tenant)
-	if err != nil {
-		return fmt.Errorf("record the tenant of the restore points of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record the tenant of the restore points of "+module,
+		`UPDATE mesh.restore_points SET tenant = $2 WHERE module = $1 AND tenant IS NULL`, module, tenant)
 }
 
 // EraseTenant implements [restorepoint.Service].
@@ -100,22 +98,16 @@ func deletePoints(ctx context.Context, c *extension.Context, tx pgx.Tx, module s
 		}
 		ids = append(ids, point.ID)
 	}
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.restore_points WHERE id = ANY($1)`, ids); err != nil {
-		return fmt.Errorf("delete the restore points of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the restore points of "+module, `DELETE FROM mesh.restore_points WHERE id = ANY($1)`, ids)
 }
 
 // expirePoints deletes the points that have expired, after the hours in which a restore from one can finish. A host deletes
 // their files by itself, but drops their kept databases only when it runs a command.
 func expirePoints(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
-	rows, err := tx.Query(ctx, `DELETE FROM mesh.restore_points WHERE expires_at <= mesh.mesh_now() - interval '6 hours' RETURNING point, member, module`)
+	points, err := store.Rows(ctx, tx, scanPoint, "delete expired restore points",
+		`DELETE FROM mesh.restore_points WHERE expires_at <= mesh.mesh_now() - interval '6 hours' RETURNING point, member, module`)
 	if err != nil {
-		return fmt.Errorf("delete expired restore points: %w", err)
-	}
-	points, err := pgx.CollectRows(rows, scanPoint)
-	if err != nil {
-		return fmt.Errorf("delete expired restore points: %w", err)
+		return err
 	}
 	for _, point := range points {
 		if point.Routine {

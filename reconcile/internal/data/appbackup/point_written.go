@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -68,12 +69,9 @@ func addWrittenPoint(ctx context.Context, c *extension.Context, tx pgx.Tx, node 
 			Node: node, Snapshot: fmt.Sprint(written.SnapshotPrefix, i), Bytes: p.Bytes,
 		})
 	}
-	_, err = tx.Exec(ctx, `INSERT INTO mesh.restore_points (id, module, point, member, expires_at) VALUES ($1, $2, $3, '', $4) ON CONFLICT DO NOTHING`,
+	return store.Exec(ctx, tx, "store the restore point of "+saved.Module,
+		`INSERT INTO mesh.restore_points (id, module, point, member, expires_at) VALUES ($1, $2, $3, '', $4) ON CONFLICT DO NOTHING`,
 		point.ID, saved.Module, point, point.Expires)
-	if err != nil {
-		return fmt.Errorf("store the restore point of %s: %w", saved.Module, err)
-	}
-	return nil
 }
 
 // checkUnsavedFiles reports the containers that hosts retain, because their files did not fit in a restore point.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -183,13 +184,9 @@ func readPoints(ctx context.Context, q extension.Queryer, module string) ([]stor
 }
 
 func queryPoints(ctx context.Context, q extension.Queryer, condition string, arg any) ([]storedPoint, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, scanPoint, "list restore points", `
 SELECT point, member, module FROM mesh.restore_points WHERE `+condition+` AND expires_at > mesh.mesh_now()
 ORDER BY point->'ignored' IS NOT NULL, expires_at DESC, id`, arg)
-	if err != nil {
-		return nil, fmt.Errorf("list restore points: %w", err)
-	}
-	return pgx.CollectRows(rows, scanPoint)
 }
 
 func scanPoint(row pgx.CollectableRow) (point storedPoint, err error) {

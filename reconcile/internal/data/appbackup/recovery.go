@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -37,11 +38,8 @@ func readRecovery(ctx context.Context, q extension.Queryer) (*recovery.Progress,
 }
 
 func saveRecovery(ctx context.Context, tx pgx.Tx, r *recovery.Progress) error {
-	_, err := tx.Exec(ctx, `INSERT INTO mesh.recovery (active, state) VALUES ($1, $2) ON CONFLICT (one) DO UPDATE SET active = $1, state = $2`, r.IsActive(), r)
-	if err != nil {
-		return fmt.Errorf("store the progress of the recovery: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "store the progress of the recovery",
+		`INSERT INTO mesh.recovery (active, state) VALUES ($1, $2) ON CONFLICT (one) DO UPDATE SET active = $1, state = $2`, r.IsActive(), r)
 }
 
 // isRecovery reports whether a request is for the recovery of the mesh's modules. From then lists the lost nodes.

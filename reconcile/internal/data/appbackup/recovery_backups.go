@@ -2,12 +2,12 @@ package appbackup
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/recovery"
@@ -69,9 +69,6 @@ func (recoveryBackups) ResumeSchedule(ctx context.Context, tx pgx.Tx, now time.T
 	if err != nil {
 		return err
 	}
-	_, err = tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = $1, changed_at = mesh.mesh_now()`, nextBackup(current.Policy, now))
-	if err != nil {
-		return fmt.Errorf("resume the scheduled backups: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "resume the scheduled backups",
+		`UPDATE mesh.backup_settings SET next_at = $1, changed_at = mesh.mesh_now()`, nextBackup(current.Policy, now))
 }

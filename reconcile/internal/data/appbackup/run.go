@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -245,13 +246,9 @@ INSERT INTO mesh.backup_runs (id, module, kind, requested_by, backup, state, mes
 }
 
 func (r *run) save(ctx context.Context, tx pgx.Tx) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store the progress of backup run "+r.ID, `
 UPDATE mesh.backup_runs SET state = $2, message = $3, progress = $4, ended_at = CASE WHEN $5 THEN mesh.mesh_now() END WHERE id = $1`,
 		r.ID, r.State, r.Message, r.progress, r.State != api.RunRunning)
-	if err != nil {
-		return fmt.Errorf("store the progress of backup run %s: %w", r.ID, err)
-	}
-	return nil
 }
 
 func queryRuns(ctx context.Context, q extension.Queryer, clause string, args ...any) ([]*run, error) {
@@ -286,18 +283,12 @@ func activeRun(ctx context.Context, q extension.Queryer, module, lock string) (*
 
 // readBackups returns the cached list of a module's backups, newest first.
 func readBackups(ctx context.Context, q extension.Queryer, module string) (backups []api.DataBackup, err error) {
-	err = q.QueryRow(ctx, `SELECT coalesce((SELECT backups FROM mesh.backup_lists WHERE module = $1), '[]')`, module).Scan(&backups)
-	if err != nil {
-		return nil, fmt.Errorf("list the backups of %s: %w", module, err)
-	}
-	return backups, nil
+	return store.Value[[]api.DataBackup](ctx, q, "list the backups of "+module,
+		`SELECT coalesce((SELECT backups FROM mesh.backup_lists WHERE module = $1), '[]')`, module)
 }
 
 func storeBackups(ctx context.Context, tx pgx.Tx, module string, backups []api.DataBackup) error {
-	_, err := tx.Exec(ctx, `INSERT INTO mesh.backup_lists (module, backups) VALUES ($1, $2) ON CONFLICT (module) DO UPDATE SET backups = $2`,
+	return store.Exec(ctx, tx, "store the list of backups of "+module,
+		`INSERT INTO mesh.backup_lists (module, backups) VALUES ($1, $2) ON CONFLICT (module) DO UPDATE SET backups = $2`,
 		module, append([]api.DataBackup{}, backups...))
-	if err != nil {
-		return fmt.Errorf("store the list of backups of %s: %w", module, err)
-	}
-	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -159,10 +160,7 @@ func startDue(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) 
 }
 
 func advanceSchedule(ctx context.Context, c *extension.Context, tx pgx.Tx, policy api.BackupPolicy) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = $1`, nextBackup(policy, c.Clock.Now())); err != nil {
-		return fmt.Errorf("advance the backup schedule: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "advance the backup schedule", `UPDATE mesh.backup_settings SET next_at = $1`, nextBackup(policy, c.Clock.Now()))
 }
 
 // scheduledModules returns everything that the schedule covers.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -204,10 +205,10 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 
 // checkCoverage reports data that is still there, but that its module's newest backup lacks or holds inconsistently.
 func (p *planner) checkCoverage(ctx context.Context) (findings []api.Finding, err error) {
-	var newest map[string]api.DataBackup
-	err = p.q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, backups->0), '{}') FROM mesh.backup_lists WHERE backups <> '[]'`).Scan(&newest)
+	newest, err := store.Value[map[string]api.DataBackup](ctx, p.q, "read each module's newest backup",
+		`SELECT coalesce(jsonb_object_agg(module, backups->0), '{}') FROM mesh.backup_lists WHERE backups <> '[]'`)
 	if err != nil {
-		return nil, fmt.Errorf("read each module's newest backup: %w", err)
+		return nil, err
 	}
 	if findings, err = p.checkVersionsComplete(ctx); err != nil {
 		return nil, err

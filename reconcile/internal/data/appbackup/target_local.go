@@ -6,16 +6,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
 // resetLocalTarget records whether a new target is on a node's own disk. node is empty if it is not.
 func resetLocalTarget(ctx context.Context, tx pgx.Tx, node string, allowed bool) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.backup_settings SET local_to = $1, allow_local = $2`, node, allowed); err != nil {
-		return fmt.Errorf("record the disk of the backup target: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record the disk of the backup target",
+		`UPDATE mesh.backup_settings SET local_to = $1, allow_local = $2`, node, allowed)
 }
 
 // updateLocalTarget records what a node has found during a backup. The operator may have mounted another disk there.
@@ -24,10 +23,7 @@ func updateLocalTarget(ctx context.Context, tx pgx.Tx, node string, isLocal bool
 	if isLocal {
 		statement = `UPDATE mesh.backup_settings SET local_to = $1 WHERE local_to = ''`
 	}
-	if _, err := tx.Exec(ctx, statement, node); err != nil {
-		return fmt.Errorf("record the disk of the backup target: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record the disk of the backup target", statement, node)
 }
 
 func checkLocalTarget(current settings) []api.Finding {

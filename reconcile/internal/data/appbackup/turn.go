@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
@@ -100,10 +101,9 @@ func (r *run) takeHold(ctx context.Context, tx pgx.Tx, p *planner) error {
 
 // releaseAbandonedHolds ends the holds whose run has ended. A controller that was rolled back leaves them behind.
 func releaseAbandonedHolds(ctx context.Context, tx pgx.Tx) error {
-	var ended []string
-	err := tx.QueryRow(ctx, `SELECT ARRAY(`+abandonedHoldsSQL+`)`).Scan(&ended)
+	ended, err := store.Value[[]string](ctx, tx, "list the holds of runs that have ended", `SELECT ARRAY(`+abandonedHoldsSQL+`)`)
 	if err != nil {
-		return fmt.Errorf("list the holds of runs that have ended: %w", err)
+		return err
 	}
 	return moduledata.Release(ctx, tx, ended...)
 }
@@ -166,11 +166,10 @@ func (r *run) obstacle(ctx context.Context, q extension.Queryer) (string, error)
 	if decision.Action == queue.Wait { // the release may be of a module that the operator cannot read
 		return fmt.Sprintf("release %d", decision.Cause.Number.Release), nil
 	}
-	var node *string
-	err = q.QueryRow(ctx, `SELECT min(node) FROM mesh.node_health WHERE node = ANY($1) AND heard < $2`,
-		without(r.Request.Nodes, unreachable), r.Started).Scan(&node)
+	node, err := store.Value[*string](ctx, q, "check for silent nodes", `SELECT min(node) FROM mesh.node_health WHERE node = ANY($1) AND heard < $2`,
+		without(r.Request.Nodes, unreachable), r.Started)
 	if err != nil {
-		return "", fmt.Errorf("check for silent nodes: %w", err)
+		return "", err
 	}
 	if node != nil {
 		return "a report from " + *node, nil

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -103,10 +104,8 @@ func (p *planner) checkDirectoryShared(newest map[string]api.DataBackup) (findin
 }
 
 func readExemptions(ctx context.Context, q extension.Queryer) (patterns []string, err error) {
-	if err := q.QueryRow(ctx, `SELECT ARRAY(SELECT pattern FROM mesh.backup_exemptions ORDER BY 1)`).Scan(&patterns); err != nil {
-		return nil, fmt.Errorf("list the modules that need no backup: %w", err)
-	}
-	return patterns, nil
+	return store.Value[[]string](ctx, q, "list the modules that need no backup",
+		`SELECT ARRAY(SELECT pattern FROM mesh.backup_exemptions ORDER BY 1)`)
 }
 
 func storeExemptions(ctx context.Context, tx pgx.Tx, patterns []string) error {

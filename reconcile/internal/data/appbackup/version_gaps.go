@@ -52,12 +52,11 @@ func (r runner) recordGaps(ctx context.Context, tx pgx.Tx, earlier []api.DataBac
 
 // checkVersionsComplete reports the deployed modules whose newest backup lacks a part of the version.
 func (p *planner) checkVersionsComplete(ctx context.Context) (findings []api.Finding, _ error) {
-	var gaps map[string]string
-	err := p.q.QueryRow(ctx, `
+	gaps, err := store.Value[map[string]string](ctx, p.q, "list the backups with an incomplete version", `
 SELECT jsonb_object_agg(module, summary->'gaps') FROM mesh.backup_versions JOIN mesh.backup_lists USING (module)
-WHERE id = backups->0->>'id' AND summary ? 'gaps'`).Scan(&gaps)
+WHERE id = backups->0->>'id' AND summary ? 'gaps'`)
 	if err != nil {
-		return nil, fmt.Errorf("list the backups with an incomplete version: %w", err)
+		return nil, err
 	}
 	for _, module := range slices.Sorted(maps.Keys(gaps)) {
 		if len(p.Deployed[module]) > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
@@ -80,10 +81,8 @@ func noVersionError(module, id string) error {
 
 // readSummaries returns the versions of a module's backups and restore points, by ID.
 func readSummaries(ctx context.Context, q extension.Queryer, module string) (summaries map[string]*api.BackupVersion, _ error) {
-	if err := q.QueryRow(ctx, `SELECT jsonb_object_agg(id, summary) FROM mesh.backup_versions WHERE module = $1`, module).Scan(&summaries); err != nil {
-		return nil, fmt.Errorf("list the backed-up versions of %s: %w", module, err)
-	}
-	return summaries, nil
+	return store.Value[map[string]*api.BackupVersion](ctx, q, "list the backed-up versions of "+module,
+		`SELECT jsonb_object_agg(id, summary) FROM mesh.backup_versions WHERE module = $1`, module)
 }
 
 // listWithVersions implements [api.BackupList].
@@ -129,17 +128,13 @@ func eraseVersions(ctx context.Context, tx pgx.Tx, module string) error {
 
 // deleteUnusedVersions deletes the versions whose backup or restore point is gone.
 func deleteUnusedVersions(ctx context.Context, tx pgx.Tx) error {
-	rows, err := tx.Query(ctx, `
+	deleted, err := store.Rows(ctx, tx, pgx.RowToStructByPos[struct{ Module, ID string }], "delete the versions of expired backups", `
 WITH sources AS (DELETE FROM mesh.backup_sources WHERE (module, digest) NOT IN (SELECT module, source FROM mesh.backup_versions v WHERE `+versionInUseSQL+`))
 DELETE FROM mesh.backup_versions v WHERE NOT `+versionInUseSQL+`
   AND NOT EXISTS (SELECT FROM mesh.backup_lists l WHERE l.module = v.module AND backups @> jsonb_build_array(jsonb_build_object('id', v.id)))
 RETURNING module, id`)
 	if err != nil {
-		return fmt.Errorf("delete the versions of expired backups: %w", err)
-	}
-	deleted, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Module, ID string }])
-	if err != nil {
-		return fmt.Errorf("delete the versions of expired backups: %w", err)
+		return err
 	}
 	for _, version := range deleted {
 		if err := secrets.DeleteByPrefix(ctx, tx, versionSecret(version.Module, version.ID).Name); err != nil {
@@ -150,10 +145,8 @@ RETURNING module, id`)
 }
 
 func hasSource(ctx context.Context, q extension.Queryer, module, digest string) (has bool, _ error) {
-	if err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.backup_sources WHERE (module, digest) = ($1, $2))`, module, digest).Scan(&has); err != nil {
-		return false, fmt.Errorf("look up the saved source of %s: %w", module, err)
-	}
-	return has, nil
+	return store.Value[bool](ctx, q, "look up the saved source of "+module,
+		`SELECT EXISTS (SELECT FROM mesh.backup_sources WHERE (module, digest) = ($1, $2))`, module, digest)
 }
 
 // storeSource stores a snapshot's archive once, and atomically.

@@ -9,28 +9,22 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
 // Records returns the record of each module that has one.
 func Records(ctx context.Context, q extension.Queryer) (byModule map[string]datageneration.Record, err error) {
-	err = q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, record), '{}') FROM mesh.data_generations WHERE record IS NOT NULL`).Scan(&byModule)
-	if err != nil {
-		return nil, fmt.Errorf("read where the modules' data has moved: %w", err)
-	}
-	return byModule, nil
+	return store.Value[map[string]datageneration.Record](ctx, q, "read where the modules' data has moved",
+		`SELECT coalesce(jsonb_object_agg(module, record), '{}') FROM mesh.data_generations WHERE record IS NOT NULL`)
 }
 
 // KnownGenerations returns, by module, the highest generation that has been recorded or reported.
 func KnownGenerations(ctx context.Context, q extension.Queryer) (byModule map[string]int64, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[map[string]int64](ctx, q, "read the generations of the modules' data", `
 SELECT coalesce(jsonb_object_agg(module, greatest((record->>'generation')::bigint, (reported->>'generation')::bigint, 0)), '{}')
-FROM mesh.data_generations`).Scan(&byModule)
-	if err != nil {
-		return nil, fmt.Errorf("read the generations of the modules' data: %w", err)
-	}
-	return byModule, nil
+FROM mesh.data_generations`)
 }
 
 // Raise records that a module's data has changed place, which also ends its conflict. The caller has locked the assignments,
@@ -45,13 +39,9 @@ SELECT coalesce(record, '{}'), coalesce(reported, '{}') FROM (SELECT) one LEFT J
 	}
 	record.Module, record.Generation = module, max(now.UnixMilli(), record.Generation+1, reported.Generation+1)
 	edit(&record)
-	_, err = tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "raise the generation of the data of "+module, `
 INSERT INTO mesh.data_generations AS g (module, record) VALUES ($1, $2)
 ON CONFLICT (module) DO UPDATE SET record = $2, reported = NULL, blocks = '{}' WHERE g.missing = '{}'`, module, record)
-	if err != nil {
-		return fmt.Errorf("raise the generation of the data of %s: %w", module, err)
-	}
-	return nil
 }
 
 // Conflict is a module that runs with another copy of its data than the controller has recorded.
@@ -79,18 +69,14 @@ func (c Conflict) Refusal() error {
 // RecordReport stores a record that is ahead of the controller's, unless a node has reported a newer one. It is a conflict if
 // it blocks any nodes. RecordReport reports whether that conflict is new.
 func RecordReport(ctx context.Context, tx pgx.Tx, reported datageneration.Record, blocks []string) (isNew bool, err error) {
-	err = tx.QueryRow(ctx, `
+	return store.Value[bool](ctx, tx, "record the reported generation of the data of "+reported.Module, `
 WITH before AS (SELECT FROM mesh.data_generations WHERE module = $1 AND blocks <> '{}'), stored AS (
   INSERT INTO mesh.data_generations AS g (module, reported, blocks) VALUES ($1, $2, coalesce($3::text[], '{}'))
   ON CONFLICT (module) DO UPDATE SET reported = $2, blocks = excluded.blocks
   WHERE coalesce((g.reported->>'generation')::bigint, 0) <= $4 AND coalesce((g.record->>'generation')::bigint, 0) < $4
   RETURNING blocks)
 SELECT EXISTS (SELECT FROM stored WHERE blocks <> '{}') AND NOT EXISTS (SELECT FROM before)`,
-		reported.Module, reported, blocks, reported.Generation).Scan(&isNew)
-	if err != nil {
-		return false, fmt.Errorf("record the reported generation of the data of %s: %w", reported.Module, err)
-	}
-	return isNew, nil
+		reported.Module, reported, blocks, reported.Generation)
 }
 
 // Conflicts lists the conflicts by module name.
@@ -98,11 +84,8 @@ type Conflicts []Conflict
 
 // ReadConflicts returns the conflicts that await an operator's choice.
 func ReadConflicts(ctx context.Context, q extension.Queryer) (Conflicts, error) {
-	rows, err := q.Query(ctx, `SELECT reported, blocks FROM mesh.data_generations WHERE blocks <> '{}' ORDER BY module`)
-	if err != nil {
-		return nil, fmt.Errorf("list the modules whose data is ahead of the controller: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[Conflict])
+	return store.Rows(ctx, q, pgx.RowToStructByPos[Conflict], "list the modules whose data is ahead of the controller",
+		`SELECT reported, blocks FROM mesh.data_generations WHERE blocks <> '{}' ORDER BY module`)
 }
 
 // On returns the conflicts that involve a node.
@@ -120,9 +103,6 @@ func (all Conflicts) Of(module string) *Conflict {
 
 // ForgetPlace deletes the records of where a module's data is and has been, once it has none.
 func ForgetPlace(ctx context.Context, tx pgx.Tx, module string) error {
-	_, err := tx.Exec(ctx, `WITH vacated AS (DELETE FROM mesh.vacated_nodes WHERE module = $1) DELETE FROM mesh.data_generations WHERE module = $1`, module)
-	if err != nil {
-		return fmt.Errorf("forget where the data of %s was: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "forget where the data of "+module+" was",
+		`WITH vacated AS (DELETE FROM mesh.vacated_nodes WHERE module = $1) DELETE FROM mesh.data_generations WHERE module = $1`, module)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/queue"
@@ -59,30 +60,20 @@ func (h Hold) Take(ctx context.Context, tx pgx.Tx, modules []string) error {
 	if err := CheckNotHeld(ctx, tx, modules...); err != nil {
 		return err
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "hold the modules of "+h.String(), `
 INSERT INTO mesh.module_holds (module, run, kind, owner, after_release) SELECT DISTINCT unnest($1::text[]), $2, $3, $4, $5::bigint`,
 		modules, h.Run, h.Kind, h.Owner, h.AfterRelease)
-	if err != nil {
-		return fmt.Errorf("hold the modules of %s: %w", h, err)
-	}
-	return nil
 }
 
 // Release ends the holds of runs.
 func Release(ctx context.Context, tx pgx.Tx, runs ...string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.module_holds WHERE run = ANY($1)`, runs); err != nil {
-		return fmt.Errorf("release the modules of a restore or move: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "release the modules of a restore or move", `DELETE FROM mesh.module_holds WHERE run = ANY($1)`, runs)
 }
 
 // Holds returns the hold on each module that has one.
 func Holds(ctx context.Context, q extension.Queryer) (byModule map[string]Hold, err error) {
-	err = q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, to_jsonb(h)), '{}') FROM mesh.module_holds h`).Scan(&byModule)
-	if err != nil {
-		return nil, fmt.Errorf("list the modules that are being restored, moved or removed: %w", err)
-	}
-	return byModule, nil
+	return store.Value[map[string]Hold](ctx, q, "list the modules that are being restored, moved or removed",
+		`SELECT coalesce(jsonb_object_agg(module, to_jsonb(h)), '{}') FROM mesh.module_holds h`)
 }
 
 // AsHolder returns a copy of c with which the modules that a run holds can be changed.

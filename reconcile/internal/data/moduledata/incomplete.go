@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -18,11 +19,8 @@ type Incomplete map[string][]string
 
 // ReadIncomplete returns the modules whose data is incomplete.
 func ReadIncomplete(ctx context.Context, q extension.Queryer) (all Incomplete, err error) {
-	err = q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, missing), '{}') FROM mesh.data_generations WHERE missing <> '{}'`).Scan(&all)
-	if err != nil {
-		return nil, fmt.Errorf("list the modules whose data is incomplete: %w", err)
-	}
-	return all, nil
+	return store.Value[Incomplete](ctx, q, "list the modules whose data is incomplete",
+		`SELECT coalesce(jsonb_object_agg(module, missing), '{}') FROM mesh.data_generations WHERE missing <> '{}'`)
 }
 
 // WithSharers returns the refusal for each module that owns or shares incomplete data. shares holds the owners of shared
@@ -52,12 +50,8 @@ func (all Incomplete) Refusal(module string) *api.Error {
 
 // SetMissing records which of a module's data is incomplete, and reports whether it has thereby become complete.
 func SetMissing(ctx context.Context, tx pgx.Tx, module string, missing []string) (completed bool, err error) {
-	err = tx.QueryRow(ctx, `
+	return store.Value[bool](ctx, tx, "record whether the data of "+module+" is complete", `
 WITH before AS (SELECT FROM mesh.data_generations WHERE module = $1 AND missing <> '{}')
 INSERT INTO mesh.data_generations (module, missing) VALUES ($1, ARRAY(SELECT DISTINCT unnest($2::text[]) ORDER BY 1))
-ON CONFLICT (module) DO UPDATE SET missing = excluded.missing RETURNING missing = '{}' AND EXISTS (SELECT FROM before)`, module, missing).Scan(&completed)
-	if err != nil {
-		return false, fmt.Errorf("record whether the data of %s is complete: %w", module, err)
-	}
-	return completed, nil
+ON CONFLICT (module) DO UPDATE SET missing = excluded.missing RETURNING missing = '{}' AND EXISTS (SELECT FROM before)`, module, missing)
 }

@@ -2,11 +2,11 @@ package moduledata
 
 import (
 	"context"
-	"fmt"
 	"maps"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -32,8 +32,6 @@ func Removals(ctx context.Context, q extension.Queryer) (map[string]Hold, error)
 
 // LeaveUnfinished turns the hold of a removal into an [UnfinishedRemoval].
 func LeaveUnfinished(ctx context.Context, tx pgx.Tx, run string) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.module_holds SET kind = $2, run = 'after ' || run WHERE run = $1`, run, UnfinishedRemoval); err != nil {
-		return fmt.Errorf("record that a removal is unfinished: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record that a removal is unfinished",
+		`UPDATE mesh.module_holds SET kind = $2, run = 'after ' || run WHERE run = $1`, run, UnfinishedRemoval)
 }

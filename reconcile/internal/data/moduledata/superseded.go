@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -25,22 +26,16 @@ INSERT INTO mesh.superseded_databases (module, provision, provider, name) VALUES
 
 // ForgetSuperseded undoes [Supersede], for a database that has been deleted or is in use again.
 func ForgetSuperseded(ctx context.Context, tx pgx.Tx, d api.Database) error {
-	_, err := tx.Exec(ctx, `DELETE FROM mesh.superseded_databases WHERE (module, provision, provider, name) = ($1, $2, $3, $4)`,
+	return store.Exec(ctx, tx, "forget the superseded database "+d.Name+" on "+d.Provider,
+		`DELETE FROM mesh.superseded_databases WHERE (module, provision, provider, name) = ($1, $2, $3, $4)`,
 		d.Module, d.Provision, d.Provider, d.Name)
-	if err != nil {
-		return fmt.Errorf("forget the superseded database %s on %s: %w", d.Name, d.Provider, err)
-	}
-	return nil
 }
 
 // IsSuperseded reports whether a module has left a database.
 func IsSuperseded(ctx context.Context, q extension.Queryer, d api.Database) (superseded bool, _ error) {
-	err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.superseded_databases WHERE (module, provision, provider, name) = ($1, $2, $3, $4))`,
-		d.Module, d.Provision, d.Provider, d.Name).Scan(&superseded)
-	if err != nil {
-		return false, fmt.Errorf("check whether database %s on %s is superseded: %w", d.Name, d.Provider, err)
-	}
-	return superseded, nil
+	return store.Value[bool](ctx, q, "check whether database "+d.Name+" on "+d.Provider+" is superseded",
+		`SELECT EXISTS (SELECT FROM mesh.superseded_databases WHERE (module, provision, provider, name) = ($1, $2, $3, $4))`,
+		d.Module, d.Provision, d.Provider, d.Name)
 }
 
 // Superseded returns the databases that modules have left, sorted by module.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
@@ -27,56 +28,40 @@ type Vacancy struct {
 // Vacate records that a module's replica or one of its databases has moved off a node. Only a restore or move stops the
 // module for that, so after any other change the old copy may have later writes. Once set, that stays until it is deleted.
 func Vacate(ctx context.Context, tx pgx.Tx, module, node string, volumes ...string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "record that the data of "+module+" has moved off "+node, `
 INSERT INTO mesh.vacated_nodes AS v (module, node, volumes, later_use)
 VALUES ($1, $2, coalesce($3::text[], '{}'), CASE WHEN EXISTS (SELECT FROM mesh.module_holds WHERE module = $1) THEN $4 ELSE $5 END)
 ON CONFLICT (node, module) DO UPDATE SET volumes = v.volumes || excluded.volumes, confirmed = false,
   unreachable = v.unreachable AND NOT v.confirmed,
   later_use = CASE WHEN v.later_use = $5 THEN $5 ELSE excluded.later_use END,
   vacated_at = CASE WHEN v.confirmed THEN excluded.vacated_at ELSE v.vacated_at END`, module, node, volumes, api.LaterUseUnknown, api.LaterUsePossible)
-	if err != nil {
-		return fmt.Errorf("record that the data of %s has moved off %s: %w", module, node, err)
-	}
-	return nil
 }
 
 // MarkRestored records that it was a restore that has just vacated a node.
 func MarkRestored(ctx context.Context, tx pgx.Tx, module, node string, unreachable bool) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.vacated_nodes SET restored = true, unreachable = $3 WHERE (module, node) = ($1, $2)`, module, node, unreachable)
-	if err != nil {
-		return fmt.Errorf("record that %s was restored away from %s: %w", module, node, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "record that "+module+" was restored away from "+node,
+		`UPDATE mesh.vacated_nodes SET restored = true, unreachable = $3 WHERE (module, node) = ($1, $2)`, module, node, unreachable)
 }
 
 // Vacancies returns the vacancies of a node.
 func Vacancies(ctx context.Context, q extension.Queryer, node string) ([]Vacancy, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[Vacancy], "list the data that has moved off "+node, `
 SELECT module, node, vacated_at, volumes, restored, unreachable, confirmed, later_use,
   EXISTS (SELECT FROM mesh.superseded_databases d WHERE d.module = v.module AND split_part(d.provider, '@', 2) = v.node)
 FROM mesh.vacated_nodes v WHERE node = $1 ORDER BY module`, node)
-	if err != nil {
-		return nil, fmt.Errorf("list the data that has moved off %s: %w", node, err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[Vacancy])
 }
 
 // Save stores a change of Volumes, Confirmed or LaterUse.
 func (v Vacancy) Save(ctx context.Context, tx pgx.Tx) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.vacated_nodes SET volumes = $3, confirmed = $4, later_use = $5 WHERE (module, node) = ($1, $2)`,
+	return store.Exec(ctx, tx, "record whether "+v.Node+" has used its old copy of "+v.Module,
+		`UPDATE mesh.vacated_nodes SET volumes = $3, confirmed = $4, later_use = $5 WHERE (module, node) = ($1, $2)`,
 		v.Module, v.Node, v.Volumes, v.Confirmed, v.LaterUse)
-	if err != nil {
-		return fmt.Errorf("record whether %s has used its old copy of %s: %w", v.Node, v.Module, err)
-	}
-	return nil
 }
 
 // Forget deletes the record, once the node has no superseded copy.
 func (v Vacancy) Forget(ctx context.Context, tx pgx.Tx) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.vacated_nodes WHERE (module, node) = ($1, $2)`, v.Module, v.Node); err != nil {
-		return fmt.Errorf("forget the old copy of %s on %s: %w", v.Module, v.Node, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "forget the old copy of "+v.Module+" on "+v.Node,
+		`DELETE FROM mesh.vacated_nodes WHERE (module, node) = ($1, $2)`, v.Module, v.Node)
 }
 
 // AdviseDeletion tells an operator when to run the command that deletes a superseded copy.

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -46,13 +47,9 @@ type nodeIdentity struct {
 }
 
 func (s session) readNodeIdentities(ctx context.Context) ([]nodeIdentity, error) {
-	rows, err := s.tx.Query(ctx, `
+	return store.Rows(ctx, s.tx, pgx.RowToStructByPos[nodeIdentity], "read the nodes' hardware identities", `
 SELECT n.name, coalesce(r.body->'inventory'->$1::text->>'id', ''), r.body->'inventory'->$2::text IS NOT NULL
 FROM mesh.nodes n LEFT JOIN mesh.reports r ON r.node = n.name ORDER BY n.name`, schema.InventoryMachine, netboot.InventoryMACs)
-	if err != nil {
-		return nil, fmt.Errorf("read the nodes' hardware identities: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[nodeIdentity])
 }
 
 // confirmIfPossiblyNode asks for confirmation if there is a node that findNode cannot compare with the machine.

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -108,14 +109,10 @@ func (m *machine) public() api.BareMachine {
 
 // readMachines returns a joined machine whose node has been forgotten as added.
 func (s session) readMachines(ctx context.Context, clause string, args ...any) ([]*machine, error) {
-	rows, err := s.tx.Query(ctx, `
+	return store.Rows(ctx, s.tx, pgx.RowToAddrOfStructByPos[machine], "list machines", `
 SELECT name, site, mac, tenant, bmc,
   CASE WHEN state = 'joined' AND NOT EXISTS (SELECT FROM mesh.nodes n WHERE n.name = m.name) THEN 'added' ELSE state END, since, hardware, operation
 FROM mesh.machines m `+clause, args...)
-	if err != nil {
-		return nil, fmt.Errorf("list machines: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToAddrOfStructByPos[machine])
 }
 
 func (s session) readMachine(ctx context.Context, name, lock string) (*machine, error) {
@@ -144,14 +141,10 @@ func (s session) lockIdleMachine(ctx context.Context, name string) (*machine, er
 
 // save writes only a row that has changed, because a site's reconciler runs every second.
 func (s session) save(ctx context.Context, m *machine) error {
-	_, err := s.tx.Exec(ctx, `
+	return store.Exec(ctx, s.tx, "store machine "+m.Name, `
 UPDATE mesh.machines SET site = $2, tenant = $3, bmc = $4, state = $5, since = $6, hardware = $7, operation = $8
 WHERE name = $1 AND (site, tenant, bmc, state, since, hardware, operation) IS DISTINCT FROM ($2, $3, $4::jsonb, $5, $6, $7::jsonb, $8::jsonb)`,
 		m.Name, m.Site, m.Tenant, m.BMC, m.State, m.Since, m.Hardware, m.Operation)
-	if err != nil {
-		return fmt.Errorf("store machine %s: %w", m.Name, err)
-	}
-	return nil
 }
 
 func (s session) saveAndWake(ctx context.Context, m *machine) error {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -90,7 +91,7 @@ func claimWarm(ctx context.Context, tx pgx.Tx, replicas []replica, by string, tt
 		current = append(current, r.Node+" "+r.Definition)
 	}
 	module, template, _ := strings.Cut(replicas[0].Job.ID, "/")
-	err = tx.QueryRow(ctx, `
+	return store.Value[string](ctx, tx, "claim a warm sandbox", `
 UPDATE mesh.sandboxes SET requested_by = $1, ttl = $2 WHERE id = (
   SELECT id FROM mesh.sandboxes s
   WHERE module = $3 AND template = $4 AND NOT cleaned AND deleted_at IS NULL AND requested_by = '' AND booted_at IS NOT NULL
@@ -98,11 +99,7 @@ UPDATE mesh.sandboxes SET requested_by = $1, ttl = $2 WHERE id = (
     AND EXISTS (SELECT FROM mesh.allocations WHERE reservation = s.reservation AND node = s.node)
     AND EXISTS (SELECT FROM mesh.reports WHERE node = s.node AND body->'inventory'->'sandboxes'->s.id = '{}')
   ORDER BY created_at LIMIT 1 FOR UPDATE SKIP LOCKED)
-RETURNING id`, by, ttl, module, template, current, maxWarmAge).Scan(&id)
-	if err != nil {
-		return "", fmt.Errorf("claim a warm sandbox: %w", err)
-	}
-	return id, nil
+RETURNING id`, by, ttl, module, template, current, maxWarmAge)
 }
 
 // findReplicas returns the usable replicas of the requested template, of which there is at least one.

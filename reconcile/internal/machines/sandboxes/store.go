@@ -34,17 +34,13 @@ func (s sandbox) templateID() string { return s.Module + "/" + s.Template }
 
 // read returns the sandboxes s that match a condition, oldest first.
 func read(ctx context.Context, q extension.Queryer, condition string, args ...any) ([]sandbox, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, scan, "read sandboxes", `
 SELECT s.id, s.module, s.template, s.node, s.requested_by, s.message, s.created_at, s.expires_at, s.deadline_command, s.deleted_at IS NOT NULL,
   s.tenant, s.reservation, s.definition, s.start_command, s.ttl, s.booted_at IS NOT NULL, s.failed, mesh.mesh_now(),
   coalesce(r.state, 'ended'), coalesce(r.reason, ''), coalesce((SELECT min(node) FROM mesh.allocations WHERE reservation = r.id), ''),
   coalesce((SELECT coalesce(nullif(message, ''), state) FROM mesh.commands WHERE id = s.start_command AND state IN ('failed', 'expired')), ''),
   (SELECT body->'inventory'->'`+vm.InventorySandboxes+`'->s.id FROM mesh.reports WHERE node = s.node)
 FROM mesh.sandboxes s LEFT JOIN mesh.reservations r ON r.id = s.reservation WHERE `+condition+` ORDER BY s.created_at, s.id`, args...)
-	if err != nil {
-		return nil, fmt.Errorf("read sandboxes: %w", err)
-	}
-	return pgx.CollectRows(rows, scan)
 }
 
 func scan(row pgx.CollectableRow) (s sandbox, err error) {
@@ -94,12 +90,9 @@ func lock(ctx context.Context, tx pgx.Tx, id string) (sandbox, error) {
 
 // markDeleted deletes the sandboxes that match a condition, whose arguments start at $3.
 func markDeleted(ctx context.Context, tx pgx.Tx, message string, failed bool, condition string, args ...any) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.sandboxes SET deleted_at = mesh.mesh_now(), message = $1, failed = $2 WHERE deleted_at IS NULL AND `+condition,
+	return store.Exec(ctx, tx, "delete sandboxes",
+		`UPDATE mesh.sandboxes SET deleted_at = mesh.mesh_now(), message = $1, failed = $2 WHERE deleted_at IS NULL AND `+condition,
 		append([]any{store.SanitizeText(message), failed}, args...)...)
-	if err != nil {
-		return fmt.Errorf("delete sandboxes: %w", err)
-	}
-	return nil
 }
 
 // setDeadline gives a locked sandbox ttl from now, and sends that to its node on behalf of an operator.

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -37,7 +38,7 @@ type templates map[string][]replica
 // readTemplates returns the templates of one module, or of all if module is empty. It omits stopped modules. As for other jobs,
 // the definition comes from the release that the node reports, so that a release that is rolled back starts no sandbox.
 func readTemplates(ctx context.Context, q extension.Queryer, module string) (templates, error) {
-	rows, err := q.Query(ctx, `
+	replicas, err := store.Rows(ctx, q, pgx.RowToStructByPos[replica], "list the templates of sandboxes", `
 WITH active AS (SELECT module, node FROM mesh.sandboxes WHERE NOT cleaned AND $1 IN ('', module)),
 modules AS (
   SELECT module FROM mesh.manifests WHERE module = $1 OR ($1 = '' AND document @? $3::text::jsonpath) UNION SELECT module FROM active),
@@ -62,10 +63,6 @@ LEFT JOIN LATERAL (
 WHERE split_part(job->>'id', '/', 1) = p.module AND latest.body->'modules' ? p.module
   AND NOT EXISTS (SELECT FROM mesh.stopped_modules WHERE module = p.module) ORDER BY p.node`,
 		module, api.SilentAfter, templatePath)
-	if err != nil {
-		return nil, fmt.Errorf("list the templates of sandboxes: %w", err)
-	}
-	replicas, err := pgx.CollectRows(rows, pgx.RowToStructByPos[replica])
 	if err != nil {
 		return nil, err
 	}

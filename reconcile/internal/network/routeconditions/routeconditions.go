@@ -33,13 +33,9 @@ const (
 
 // List returns the conditions, including the removed ones that have not been deleted yet.
 func List(ctx context.Context, q extension.Queryer) (all []api.RouteCondition, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[[]api.RouteCondition](ctx, q, "list the conditions of routes", `
 SELECT jsonb_agg(spec || jsonb_build_object('id', id, 'previews', previews, 'target', target, 'host', host, 'path', path, 'removed', removed)
-  ORDER BY previews, target, host, path, kind DESC, removed, id) FROM mesh.route_conditions`).Scan(&all)
-	if err != nil {
-		return nil, fmt.Errorf("list the conditions of routes: %w", err)
-	}
-	return all, nil
+  ORDER BY previews, target, host, path, kind DESC, removed, id) FROM mesh.route_conditions`)
 }
 
 // Put stores each of the conditions in place of the one of its kind with the same selector, and returns their IDs.
@@ -90,21 +86,15 @@ func Undo(ctx context.Context, tx pgx.Tx, added, removed []string) error {
 	if _, err := tx.Exec(ctx, `UPDATE mesh.route_conditions SET removed = true WHERE id = ANY($1)`, added); err != nil {
 		return fmt.Errorf("remove the added conditions: %w", err)
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "restore the removed conditions", `
 UPDATE mesh.route_conditions SET removed = false, unused_since = NULL WHERE id = ANY($1)
   AND (previews, target, host, path, kind) NOT IN (SELECT previews, target, host, path, kind FROM mesh.route_conditions WHERE NOT removed)`, removed)
-	if err != nil {
-		return fmt.Errorf("restore the removed conditions: %w", err)
-	}
-	return nil
 }
 
 // ForgetModule removes the conditions of a module's routes.
 func ForgetModule(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `UPDATE mesh.route_conditions SET removed = true WHERE target = $1 AND NOT previews`, module); err != nil {
-		return fmt.Errorf("remove the conditions of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "remove the conditions of "+module,
+		`UPDATE mesh.route_conditions SET removed = true WHERE target = $1 AND NOT previews`, module)
 }
 
 // RewriteURLs keeps the conditions of previews with their repositories, when the URLs of those get another prefix.
@@ -116,11 +106,8 @@ func RewriteURLs(ctx context.Context, tx pgx.Tx, from, to string) error {
 	if !exists {
 		return nil
 	}
-	_, err := tx.Exec(ctx, `UPDATE mesh.route_conditions SET target = $2 || substr(target, length($1) + 1) WHERE previews AND starts_with(target, $1)`, from, to)
-	if err != nil {
-		return fmt.Errorf("update the repositories of the previews' conditions: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "update the repositories of the previews' conditions",
+		`UPDATE mesh.route_conditions SET target = $2 || substr(target, length($1) + 1) WHERE previews AND starts_with(target, $1)`, from, to)
 }
 
 // Prune deletes the removed conditions that have not been deployed for a day. Until then, a queued release may still send one,
@@ -132,8 +119,6 @@ WHERE removed AND (unused_since IS NULL) <> coalesce(id = ANY($1), false)`, depl
 	if err != nil {
 		return fmt.Errorf("mark unused conditions: %w", err)
 	}
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.route_conditions WHERE unused_since < mesh.mesh_now() - interval '1 day'`); err != nil {
-		return fmt.Errorf("delete unused conditions: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete unused conditions",
+		`DELETE FROM mesh.route_conditions WHERE unused_since < mesh.mesh_now() - interval '1 day'`)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -103,9 +104,5 @@ func (t *Streams) connectToNode(ctx context.Context, c *extension.MethodContext,
 
 // SSHNodes returns the nodes that allow mesh ssh.
 func SSHNodes(ctx context.Context, q extension.Queryer) (nodes []string, _ error) {
-	err := q.QueryRow(ctx, `SELECT array_agg(node) FROM mesh.node_ssh_access`).Scan(&nodes)
-	if err != nil {
-		return nil, fmt.Errorf("list the nodes that allow SSH: %w", err)
-	}
-	return nodes, nil
+	return store.Value[[]string](ctx, q, "list the nodes that allow SSH", `SELECT array_agg(node) FROM mesh.node_ssh_access`)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/pressure"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -61,11 +62,7 @@ func publishDiskPressure(ctx context.Context, c *extension.Context, tx pgx.Tx, r
 }
 
 func storeDiskLevel(ctx context.Context, tx pgx.Tx, node string, level pressure.Level, normalSince *time.Time) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store the disk level of node "+node, `
 INSERT INTO mesh.disk_levels (node, level, normal_since) VALUES ($1, $2, $3)
 ON CONFLICT (node) DO UPDATE SET level = $2, normal_since = $3`, node, level, normalSince)
-	if err != nil {
-		return fmt.Errorf("store the disk level of node %s: %w", node, err)
-	}
-	return nil
 }

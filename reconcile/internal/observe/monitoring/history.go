@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -74,16 +75,12 @@ ON CONFLICT (node, step, slot) DO UPDATE SET at = excluded.at, cpu = excluded.cp
 
 // averageMinutes updates the day's point that begins at start.
 func averageMinutes(ctx context.Context, tx pgx.Tx, start time.Time) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "average the resource use of nodes", `
 INSERT INTO mesh.usage_history (node, step, slot, at, cpu, memory, disk)
 SELECT node, $1::int, $2::int, $3::timestamptz, avg(cpu), avg(memory), avg(disk)
 FROM mesh.usage_history WHERE step = $4 AND at >= $3 AND at < $5 GROUP BY node
 ON CONFLICT (node, step, slot) DO UPDATE SET at = excluded.at, cpu = excluded.cpu, memory = excluded.memory, disk = excluded.disk`,
 		dayRing.seconds(), dayRing.slot(start), start, hourRing.seconds(), start.Add(dayRing.step))
-	if err != nil {
-		return fmt.Errorf("average the resource use of nodes: %w", err)
-	}
-	return nil
 }
 
 func showHistory(ctx context.Context, c *extension.MethodContext, in api.UsageHistoryIn) (api.UsageHistoryOut, error) {

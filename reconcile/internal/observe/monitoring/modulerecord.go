@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -152,7 +153,7 @@ func (a additions) write(ctx context.Context, tx pgx.Tx) error {
 	for _, column := range numbers {
 		args = append(args, column)
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "record the use of modules", `
 INSERT INTO mesh.module_history AS h
   (module, latency, step, slot, at, cpu, memory, requests, errors, cpu_minutes, memory_minutes, request_minutes, partial_minutes)
 SELECT module, latency::real[], step, slot, to_timestamp(at), cpu, memory, requests, errors, cpu_minutes, memory_minutes, request_minutes, partial_minutes
@@ -167,10 +168,6 @@ ON CONFLICT (module, step, slot) DO UPDATE SET at = excluded.at,
       CASE WHEN kept = 0 OR h.latency = '{}' THEN excluded.latency
         ELSE ARRAY(SELECT coalesce(a, 0) + coalesce(b, 0) FROM unnest(h.latency, excluded.latency) AS bucket (a, b)) END
     FROM (SELECT (h.at = excluded.at)::int) AS same_step (kept))`, args...)
-	if err != nil {
-		return fmt.Errorf("record the use of modules: %w", err)
-	}
-	return nil
 }
 
 // pruneModuleHistory deletes the points that no chart shows. A module that is no longer assigned does not overwrite them.
@@ -187,8 +184,7 @@ DELETE FROM mesh.module_history WHERE (module, step, slot) IN (SELECT module, st
 // deleteTenantHistory deletes the history of the modules that only a deleted tenant had placed. It waits until the
 // tenant's reservations have ended, because their modules are recorded until then.
 func deleteTenantHistory(ctx context.Context, c *extension.Context, tenant string) (string, error) {
-	var more bool
-	err := c.Store.QueryRow(ctx, `
+	more, err := store.Value[bool](ctx, c.Store, "delete the history of the modules of tenant "+tenant, `
 WITH deleted AS (
   DELETE FROM mesh.module_history WHERE module IN (
     SELECT module FROM mesh.manifests m
@@ -198,9 +194,9 @@ WITH deleted AS (
       AND NOT EXISTS (SELECT FROM mesh.reservations WHERE module = m.module AND ended_at IS NULL)
       AND EXISTS (SELECT FROM mesh.module_history WHERE module = m.module) LIMIT 10)
   RETURNING 1)
-SELECT EXISTS (SELECT FROM deleted) OR EXISTS (SELECT FROM mesh.reservations WHERE tenant = $1 AND ended_at IS NULL)`, tenant).Scan(&more)
+SELECT EXISTS (SELECT FROM deleted) OR EXISTS (SELECT FROM mesh.reservations WHERE tenant = $1 AND ended_at IS NULL)`, tenant)
 	if err != nil {
-		return "", fmt.Errorf("delete the history of the modules of tenant %s: %w", tenant, err)
+		return "", err
 	}
 	if more {
 		return extension.SyncAgain, nil

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -18,11 +19,10 @@ func (s *statusService) checkModules(ctx context.Context, c *extension.Context) 
 	if err != nil {
 		return nil, err
 	}
-	var backups map[string]time.Time
-	err = c.Store.QueryRow(ctx, `
-SELECT coalesce(jsonb_object_agg(module, backups->0->'time'), '{}') FROM mesh.backup_lists WHERE backups <> '[]'`).Scan(&backups)
+	backups, err := store.Value[map[string]time.Time](ctx, c.Store, "read the time of each module's newest backup", `
+SELECT coalesce(jsonb_object_agg(module, backups->0->'time'), '{}') FROM mesh.backup_lists WHERE backups <> '[]'`)
 	if err != nil {
-		return nil, fmt.Errorf("read the time of each module's newest backup: %w", err)
+		return nil, err
 	}
 	var findings []api.Finding
 	for _, module := range snap.modules {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -29,10 +30,8 @@ type modulePoint struct {
 }
 
 func readPoints(ctx context.Context, q extension.Queryer) (byModule map[string]modulePoint, err error) {
-	if err := q.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, progress), '{}') FROM mesh.environment_points`).Scan(&byModule); err != nil {
-		return nil, fmt.Errorf("list the restore points of removed environments: %w", err)
-	}
-	return byModule, nil
+	return store.Value[map[string]modulePoint](ctx, q, "list the restore points of removed environments",
+		`SELECT coalesce(jsonb_object_agg(module, progress), '{}') FROM mesh.environment_points`)
 }
 
 func lockPoints(ctx context.Context, tx pgx.Tx) (map[string]modulePoint, error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -93,10 +94,8 @@ FROM mesh.job_runs r WHERE id = $1`, run.ID).Scan(&in, &maxDuration, &registry)
 	if err != nil {
 		return err
 	}
-	if _, err := tx.Exec(ctx, `UPDATE mesh.job_runs SET command = $2, deadline = $3 WHERE id = $1`, run.ID, id, deadline); err != nil {
-		return fmt.Errorf("mark job run %s as sent: %w", run.ID, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "mark job run "+run.ID+" as sent",
+		`UPDATE mesh.job_runs SET command = $2, deadline = $3 WHERE id = $1`, run.ID, id, deadline)
 }
 
 // endRun records an outcome and wakes the work that waits for it. The caller holds the job's lock.

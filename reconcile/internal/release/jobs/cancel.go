@@ -3,11 +3,11 @@ package jobs
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -51,12 +51,11 @@ func Abandon(ctx context.Context, c *extension.Context, tx pgx.Tx, id string) er
 }
 
 func sendStop(ctx context.Context, c *extension.Context, tx pgx.Tx, r activeRun, by string) error {
-	var expires time.Time
-	err := tx.QueryRow(ctx, `
+	expires, err := store.Value[time.Time](ctx, tx, "cancel job run "+r.ID, `
 UPDATE mesh.job_runs SET deadline = least(deadline, mesh.mesh_now() + $2::interval)
-WHERE id = $1 RETURNING mesh.mesh_now() + max_duration + $3::interval`, r.ID, reportGrace, command.JobStartTimeout).Scan(&expires)
+WHERE id = $1 RETURNING mesh.mesh_now() + max_duration + $3::interval`, r.ID, reportGrace, command.JobStartTimeout)
 	if err != nil {
-		return fmt.Errorf("cancel job run %s: %w", r.ID, err)
+		return err
 	}
 	_, err = c.Commands.Enqueue(ctx, tx, extension.Command{
 		Node: r.Node, Kind: command.StopJob.Name, Payload: command.StopJobIn{Run: r.ID}, By: by, NotAfter: expires,

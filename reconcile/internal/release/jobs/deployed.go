@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -43,11 +44,7 @@ ORDER BY 1, online DESC, EXISTS (SELECT FROM mesh.cordoned_nodes c WHERE c.node 
 
 // listDeployed returns the deployed jobs, sorted by ID. An empty module or node matches all.
 func listDeployed(ctx context.Context, q extension.Queryer, module, node string) ([]deployedJob, error) {
-	rows, err := q.Query(ctx, deployedSQL, module, node, api.SilentAfter)
-	if err != nil {
-		return nil, fmt.Errorf("list deployed jobs: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[deployedJob])
+	return store.Rows(ctx, q, pgx.RowToStructByPos[deployedJob], "list deployed jobs", deployedSQL, module, node, api.SilentAfter)
 }
 
 func (j deployedJob) start(ctx context.Context, c *extension.Context, tx pgx.Tx, trigger, by string) (api.JobRun, error) {

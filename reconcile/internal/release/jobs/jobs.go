@@ -3,11 +3,11 @@ package jobs
 import (
 	"context"
 	"embed"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -55,10 +55,10 @@ func Extension() extension.Extension {
 // sweep has the deadlines of active runs checked now, and the schedules at the next full minute.
 func sweep(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		var active []string
-		err := tx.QueryRow(ctx, `SELECT array_agg(DISTINCT module || '/' || job) FROM mesh.job_runs WHERE ended_at IS NULL`).Scan(&active)
+		active, err := store.Value[[]string](ctx, tx, "list active jobs",
+			`SELECT array_agg(DISTINCT module || '/' || job) FROM mesh.job_runs WHERE ended_at IS NULL`)
 		if err != nil {
-			return fmt.Errorf("list active jobs: %w", err)
+			return err
 		}
 		if err := run.Work.EnqueueMany(ctx, tx, workAdvance, active); err != nil {
 			return err

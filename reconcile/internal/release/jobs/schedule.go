@@ -3,11 +3,11 @@ package jobs
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -96,17 +96,13 @@ func readDueTimes(ctx context.Context, q extension.Queryer, jobs ...deployedJob)
 		ids, schedules, zones, pushed = append(ids, job.ID), append(schedules, job.Schedule), append(zones, job.TimeZone), append(pushed, job.Pushed)
 	}
 	// A new or changed schedule counts from its push, but from no earlier than the previous check or run.
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[dueTime], "read when jobs run next", `
 SELECT mesh.mesh_now(), (SELECT next_at FROM mesh.job_schedules WHERE job = j.id AND schedule = j.schedule AND time_zone = j.zone),
   greatest(j.pushed, mesh.mesh_now() - interval '1 minute', (
     SELECT max(created_at) FROM mesh.job_runs
     WHERE module = split_part(j.id, '/', 1) AND job = split_part(j.id, '/', 2) AND trigger = 'schedule'))
 FROM unnest($1::text[], $2::text[], $3::text[], $4::timestamptz[]) WITH ORDINALITY AS j (id, schedule, zone, pushed, place) ORDER BY place`,
 		ids, schedules, zones, pushed)
-	if err != nil {
-		return nil, fmt.Errorf("read when jobs run next: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[dueTime])
 }
 
 func startOrSkip(ctx context.Context, c *extension.Context, tx pgx.Tx, job deployedJob, active []api.JobRun) error {

@@ -24,10 +24,10 @@ var reportedStates = []string{api.JobRunning, api.JobSucceeded, api.JobFailed, a
 
 // HandleStatus is the [inventory.Topic] handler for [command.JobTopic].
 func HandleStatus(ctx context.Context, c *extension.Context, node string, d bus.Delivery) error {
-	var identity []byte
-	err := c.Store.QueryRow(ctx, `SELECT (SELECT identity FROM mesh.nodes WHERE name = $1)`, node).Scan(&identity)
+	identity, err := store.Value[[]byte](ctx, c.Store, "read the identity of node "+node,
+		`SELECT (SELECT identity FROM mesh.nodes WHERE name = $1)`, node)
 	if err != nil {
-		return fmt.Errorf("read the identity of node %s: %w", node, err)
+		return err
 	}
 	if signature, _ := d.Headers[command.SignatureHeader].([]byte); !command.Attested(identity, node, d.Body, signature) {
 		return inventory.Refuse(ctx, c.Store, d, node+" did not sign this job status")
@@ -73,13 +73,9 @@ WHERE id = $1 AND NOT confirmed`, run.ID, s.ExitCode, nullIfZero(s.Started), nul
 
 // recordProgress ignores a status that a later one has overtaken.
 func recordProgress(ctx context.Context, tx pgx.Tx, s command.JobStatus) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store the progress of job run "+s.Run, `
 UPDATE mesh.job_runs SET state = 'running', started_at = $2, deadline = least(deadline, mesh.mesh_now() + max_duration),
   log = $3, log_dropped = $4
 WHERE id = $1 AND ended_at IS NULL AND log_dropped - $4 <= octet_length($3::text) - octet_length(log)`,
 		store.SanitizeText(s.Run), nullIfZero(s.Started), store.SanitizeText(s.Log), s.Dropped)
-	if err != nil {
-		return fmt.Errorf("store the progress of job run %s: %w", s.Run, err)
-	}
-	return nil
 }

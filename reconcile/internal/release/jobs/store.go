@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -42,10 +43,7 @@ func Get(ctx context.Context, q extension.Queryer, id string) (api.JobRun, error
 
 // lockJob serialises the transactions that change the runs of a job, given as <module>/<job>.
 func lockJob(ctx context.Context, tx pgx.Tx, job string) error {
-	if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtextextended('mesh.job/' || $1, 0))`, job); err != nil {
-		return fmt.Errorf("lock job %s: %w", job, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "lock job "+job, `SELECT pg_advisory_xact_lock(hashtextextended('mesh.job/' || $1, 0))`, job)
 }
 
 // lockRun locks a run's job. The returned run was read before the lock, so its state may be stale.

@@ -2,11 +2,11 @@ package jobs
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -24,7 +24,7 @@ type Summary struct {
 
 // Summaries describes all deployed jobs.
 func Summaries(ctx context.Context, q extension.Queryer) ([]Summary, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[Summary], "summarise jobs", `
 SELECT j.module, j.job, runs.active, s.next_at, runs.succeeded, last.state, last.started_at, last.ended_at
 FROM (`+deployedSQL+`) AS deployed (id)
 CROSS JOIN LATERAL (VALUES (split_part(deployed.id, '/', 1), split_part(deployed.id, '/', 2))) AS j (module, job)
@@ -36,10 +36,6 @@ LEFT JOIN LATERAL (
   WHERE (r.module, r.job) = (j.module, j.job) AND ended_at IS NOT NULL AND state NOT IN ('skipped', 'cancelled')
   ORDER BY position DESC LIMIT 1) AS last ON true
 LEFT JOIN mesh.job_schedules s ON s.job = deployed.id`, "", "", api.SilentAfter)
-	if err != nil {
-		return nil, fmt.Errorf("summarise jobs: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[Summary])
 }
 
 // Schedule is the state of a scheduled job.
@@ -61,7 +57,7 @@ func (s Schedule) DescribeFailure() string {
 
 // Schedules returns the scheduled jobs, sorted.
 func Schedules(ctx context.Context, q extension.Queryer) ([]Schedule, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[Schedule], "check scheduled jobs", `
 SELECT s.job, s.next_at < mesh.mesh_now() - $1::interval, coalesce(last.state, ''), coalesce(last.node, ''), coalesce(last.message, ''), last.exit_code
 FROM mesh.job_schedules s LEFT JOIN LATERAL (
   SELECT state, node, message, exit_code FROM mesh.job_runs r
@@ -69,8 +65,4 @@ FROM mesh.job_schedules s LEFT JOIN LATERAL (
     AND ended_at IS NOT NULL AND state NOT IN ('skipped', 'cancelled')
   ORDER BY position DESC LIMIT 1) AS last ON true
 ORDER BY s.job`, connectTimeout)
-	if err != nil {
-		return nil, fmt.Errorf("check scheduled jobs: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[Schedule])
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -39,14 +40,10 @@ func listReferences(ctx context.Context, _ *extension.Context, q extension.Query
 // abandonRuns ends the runs that were active at the time of a backup and restarts the schedules from the
 // present. Anything that was due then may have run since.
 func abandonRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "end job runs after the restore", `
 WITH forgotten AS (DELETE FROM mesh.job_schedules)
 UPDATE mesh.job_runs SET state = $1, message = $2, payload = NULL, ended_at = mesh.mesh_now() WHERE ended_at IS NULL`,
 		api.JobUnknown, "the mesh was restored from a backup taken during the run")
-	if err != nil {
-		return fmt.Errorf("end job runs after the restore: %w", err)
-	}
-	return nil
 }
 
 // checkSchedules reports the scheduled jobs that are overdue or whose last run did not succeed.
@@ -74,8 +71,5 @@ func checkSchedules(ctx context.Context, c *extension.Context) (findings []api.F
 
 // ForgetModule deletes the finished runs of a module that has been removed.
 func ForgetModule(ctx context.Context, tx pgx.Tx, module string) error {
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.job_runs WHERE module = $1 AND ended_at IS NOT NULL`, module); err != nil {
-		return fmt.Errorf("delete the job runs of %s: %w", module, err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "delete the job runs of "+module, `DELETE FROM mesh.job_runs WHERE module = $1 AND ended_at IS NOT NULL`, module)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -190,13 +191,12 @@ func findSnapshot(ctx context.Context, r *runner) (api.Snapshot, error) {
 // authorizeCommit guards a commit that the catalogue has not seen on the watched ref. It may be on a branch that nobody has
 // reviewed, and its build would get the build secrets, so the requester must be allowed to build any ref.
 func authorizeCommit(ctx context.Context, r *runner, module api.ModuleStatus, commit string) error {
-	var seen bool
-	err := r.Store.QueryRow(ctx, `
+	seen, err := store.Value[bool](ctx, r.Store, "look up commit "+commit, `
 SELECT EXISTS (SELECT FROM catalogue.repositories WHERE url = $1 AND commit = $2)
   OR EXISTS (SELECT FROM catalogue.changes WHERE kind = 'sources' AND subject = $1 AND $2 IN (data->>'commit', data->>'from'))`,
-		catalogue.SourceKey(module.Repository, module.Environment), commit).Scan(&seen)
+		catalogue.SourceKey(module.Repository, module.Environment), commit)
 	if err != nil {
-		return fmt.Errorf("look up commit %s: %w", commit, err)
+		return err
 	}
 	if seen {
 		return nil

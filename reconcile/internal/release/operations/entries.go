@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
@@ -140,11 +141,11 @@ func addBuildTimes(ctx context.Context, q extension.Queryer, module string, entr
 	if len(digests) < 2 {
 		return nil
 	}
-	var recorded map[string]time.Time
-	err := q.QueryRow(ctx, `SELECT jsonb_object_agg(digest, recorded_at) FROM mesh.manifest_documents WHERE module = $1 AND digest = ANY($2)`,
-		module, digests).Scan(&recorded)
+	recorded, err := store.Value[map[string]time.Time](ctx, q, "read the build times of "+module,
+		`SELECT jsonb_object_agg(digest, recorded_at) FROM mesh.manifest_documents WHERE module = $1 AND digest = ANY($2)`,
+		module, digests)
 	if err != nil {
-		return fmt.Errorf("read the build times of %s: %w", module, err)
+		return err
 	}
 	for i := range entries {
 		entries[i].Built = recorded[entries[i].Manifest]

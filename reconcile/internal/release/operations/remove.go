@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -89,10 +90,10 @@ func (t *removalTask) prepare(ctx context.Context, r *runner) error {
 	if err := r.removalSteps().WaitInQueue(ctx); err != nil {
 		return err
 	}
-	var backingUp bool
-	err := r.Store.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.backup_runs WHERE module = $1 AND ended_at IS NULL)`, r.Module).Scan(&backingUp)
+	backingUp, err := store.Value[bool](ctx, r.Store, "check for a running backup of "+r.Module,
+		`SELECT EXISTS (SELECT FROM mesh.backup_runs WHERE module = $1 AND ended_at IS NULL)`, r.Module)
 	if err != nil {
-		return fmt.Errorf("check for a running backup of %s: %w", r.Module, err)
+		return err
 	}
 	if backingUp {
 		return r.wait("waiting for its backup to finish; mesh backup cancel " + r.Module + " stops it")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -196,12 +197,11 @@ func (s *service) awaitTenantModules(ctx context.Context, c *extension.Context, 
 
 // checkTenantNotLeaving refuses a deploy that would run a deleted tenant's module without a tenant, such as that of its pipeline.
 func checkTenantNotLeaving(ctx context.Context, tx pgx.Tx, module string) error {
-	var tenant string
-	err := tx.QueryRow(ctx, `
+	tenant, err := store.Value[string](ctx, tx, "check whether the tenant of "+module+" is being deleted", `
 SELECT coalesce(min(tenant), '') FROM mesh.tenant_deletions
-WHERE NOT finished AND progress->'modules' @> jsonb_build_array(jsonb_build_object('name', $1::text, 'whole', true))`, module).Scan(&tenant)
+WHERE NOT finished AND progress->'modules' @> jsonb_build_array(jsonb_build_object('name', $1::text, 'whole', true))`, module)
 	if err != nil {
-		return fmt.Errorf("check whether the tenant of %s is being deleted: %w", module, err)
+		return err
 	}
 	if tenant != "" {
 		return &api.Error{Code: api.CodeConflict, Message: "cannot deploy " + module + " during the deletion of tenant " + tenant, Remedy: "mesh tenant ls"}
@@ -227,12 +227,11 @@ func checkNotLeftByTenant(ctx context.Context, tx pgx.Tx, module string) error {
 
 // keepTenantDataAfterRestore lets the deletions in a backup only stop modules. Their names may have been reused since.
 func (s *service) keepTenantDataAfterRestore(ctx context.Context, tx pgx.Tx) error {
-	var tenants []string
-	err := tx.QueryRow(ctx, `
+	tenants, err := store.Value[[]string](ctx, tx, "stop deleting the data of tenants", `
 WITH changed AS (UPDATE mesh.tenant_deletions SET progress = progress - 'deleteData', revision = revision + 1 WHERE NOT finished RETURNING tenant)
-SELECT ARRAY(SELECT tenant FROM changed)`).Scan(&tenants)
+SELECT ARRAY(SELECT tenant FROM changed)`)
 	if err != nil {
-		return fmt.Errorf("stop deleting the data of tenants: %w", err)
+		return err
 	}
 	return s.ext.Work.EnqueueMany(ctx, tx, tenantKind, tenants)
 }

@@ -2,9 +2,9 @@ package releases
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -15,12 +15,11 @@ const labelledReleases = 500
 
 // Generations returns, by node and oldest first, the generations with which a module's releases arrived.
 func Generations(ctx context.Context, q extension.Queryer, module string) (map[string][]command.LogRelease, error) {
-	var all []api.Release
-	err := q.QueryRow(ctx, `
+	all, err := store.Value[[]api.Release](ctx, q, "list the releases of "+module, `
 SELECT jsonb_agg(status ORDER BY id) FROM (SELECT id, status FROM mesh.releases WHERE module = $1 ORDER BY id DESC LIMIT $2) r`,
-		module, labelledReleases).Scan(&all)
+		module, labelledReleases)
 	if err != nil {
-		return nil, fmt.Errorf("list the releases of %s: %w", module, err)
+		return nil, err
 	}
 	byNode, before := map[string][]command.LogRelease{}, map[string]int64{}
 	for _, r := range all {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/queue"
@@ -54,12 +55,11 @@ func (r *release) entry() queue.Entry {
 
 // Entries returns the releases that can affect a change of some modules: the unfinished ones, and those requested after it.
 func Entries(ctx context.Context, q extension.Queryer, change queue.Number, modules ...string) ([]queue.Entry, error) {
-	var found []api.Release
-	err := q.QueryRow(ctx, `
+	found, err := store.Value[[]api.Release](ctx, q, "list the releases of "+strings.Join(modules, ", "), `
 SELECT to_jsonb(ARRAY(SELECT status - 'steps' FROM mesh.releases
-  WHERE (finished_at IS NULL AND locks && $1) OR (module = ANY($1) AND id > $2) ORDER BY id))`, modules, change.Release).Scan(&found)
+  WHERE (finished_at IS NULL AND locks && $1) OR (module = ANY($1) AND id > $2) ORDER BY id))`, modules, change.Release)
 	if err != nil {
-		return nil, fmt.Errorf("list the releases of %s: %w", strings.Join(modules, ", "), err)
+		return nil, err
 	}
 	return entriesOf(found), nil
 }

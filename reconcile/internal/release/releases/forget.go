@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
 )
@@ -13,16 +14,12 @@ import (
 // ForgetModule deletes the finished releases of a module that has been removed, so that no later module of that name rolls
 // back to one. The mesh's newest release only loses its module, because the next ID follows it.
 func ForgetModule(ctx context.Context, tx pgx.Tx, module string) error {
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "delete the releases of "+module, `
 WITH finished AS (SELECT id, id = (SELECT max(id) FROM mesh.releases) AS newest FROM mesh.releases WHERE module = $1 AND finished_at IS NOT NULL),
 deleted AS (DELETE FROM mesh.releases WHERE id IN (SELECT id FROM finished WHERE NOT newest))
 UPDATE mesh.releases SET module = '', locks = '{}', versions = '{}',
   status = status - '{module,version,manifest,previous,urls,message,warnings}'::text[] || '{"steps": []}'
 WHERE id IN (SELECT id FROM finished WHERE newest)`, module)
-	if err != nil {
-		return fmt.Errorf("delete the releases of %s: %w", module, err)
-	}
-	return nil
 }
 
 // maxExportBytes limits the history of a module with many replicas.
@@ -30,24 +27,17 @@ const maxExportBytes = 8 << 20
 
 // Export returns a module's newest finished releases, oldest first.
 func Export(ctx context.Context, q extension.Queryer, module string) (all []moduleversion.Release, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[[]moduleversion.Release](ctx, q, "export the releases of "+module, `
 SELECT jsonb_agg(release ORDER BY id) FROM (
   SELECT id, release, sum(octet_length(release::text)) OVER (ORDER BY id DESC) AS bytes FROM (
     SELECT id, versions || jsonb_build_object('status', status) AS release FROM mesh.releases
     WHERE module = $1 AND finished_at IS NOT NULL ORDER BY id DESC LIMIT $2) newest) measured
-WHERE bytes <= $3`, module, keptReleases, maxExportBytes).Scan(&all)
-	if err != nil {
-		return nil, fmt.Errorf("export the releases of %s: %w", module, err)
-	}
-	return all, nil
+WHERE bytes <= $3`, module, keptReleases, maxExportBytes)
 }
 
 // Exist reports whether a module has any release.
 func Exist(ctx context.Context, q extension.Queryer, module string) (exist bool, _ error) {
-	if err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.releases WHERE module = $1)`, module).Scan(&exist); err != nil {
-		return false, fmt.Errorf("look up the releases of %s: %w", module, err)
-	}
-	return exist, nil
+	return store.Value[bool](ctx, q, "look up the releases of "+module, `SELECT EXISTS (SELECT FROM mesh.releases WHERE module = $1)`, module)
 }
 
 // Import undoes [ForgetModule] with the result of [Export]. IDs are never reused, so an existing row is the one that has lost its module.

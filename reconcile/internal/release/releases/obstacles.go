@@ -3,11 +3,11 @@ package releases
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -38,12 +38,9 @@ func MayChangeData(ctx context.Context, q extension.Queryer, owner string) (foun
 			users = append(users, module)
 		}
 	}
-	err = q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM mesh.releases WHERE finished_at IS NULL AND module = ANY($1) AND progress->>'dataAccess' = $2)`,
-		users, string(accessGranted)).Scan(&found)
-	if err != nil {
-		return false, fmt.Errorf("check for releases that change the data of %s: %w", owner, err)
-	}
-	return found, nil
+	return store.Value[bool](ctx, q, "check for releases that change the data of "+owner,
+		`SELECT EXISTS (SELECT FROM mesh.releases WHERE finished_at IS NULL AND module = ANY($1) AND progress->>'dataAccess' = $2)`,
+		users, string(accessGranted))
 }
 
 // findObstacle returns what a pending step waits for, or "" if it may start.

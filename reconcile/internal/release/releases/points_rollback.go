@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
@@ -66,17 +67,13 @@ func (p *planner) nameCrossedPoint(ctx context.Context, q extension.Queryer, poi
 // config, or the present bindings, may yield a version that has never run. The last release of its build then counts.
 func (p *planner) listCrossed(ctx context.Context, q extension.Queryer) (later []api.Release, _ error) {
 	keepsConfig := p.Rollback != nil && p.Rollback.KeepConfig
-	err := q.QueryRow(ctx, `
+	return store.Value[[]api.Release](ctx, q, "list the releases that the rollback of "+p.Module+" crosses", `
 SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
 WHERE $1 = ANY(locks) AND (status->'steps' @> '[{"kind": "job"}]' OR status->'steps' @> '[{"kind": "save"}]') AND id > (
   SELECT coalesce(max(id) FILTER (WHERE deployed.value = $2::jsonb AND NOT $3), max(id), 0)
   FROM mesh.releases, jsonb_each(nullif(versions->'after', 'null')) AS deployed
   WHERE module = $1 AND status->>'state' = 'succeeded' AND deployed.value->'manifest' = $2::jsonb->'manifest') ORDER BY id))`,
-		p.Module, p.versions.After.pick(), keepsConfig).Scan(&later)
-	if err != nil {
-		return nil, fmt.Errorf("list the releases that the rollback of %s crosses: %w", p.Module, err)
-	}
-	return later, nil
+		p.Module, p.versions.After.pick(), keepsConfig)
 }
 
 // chooseCrossed returns the first release that ran a job, or else the first with a point. It has no steps if there is neither.

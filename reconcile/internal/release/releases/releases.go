@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -114,12 +115,11 @@ func wakeOnReport(ctx context.Context, c *extension.Context, tx pgx.Tx, report s
 
 // wake schedules the unfinished releases that match an SQL condition, or the pushes that advance them.
 func wake(ctx context.Context, c *extension.Context, tx pgx.Tx, condition string, arg any) error {
-	var keys []string
-	err := tx.QueryRow(ctx, `
+	keys, err := store.Value[[]string](ctx, tx, "list waiting releases", `
 SELECT ARRAY(SELECT DISTINCT (CASE WHEN push IN (SELECT id FROM mesh.releases WHERE finished_at IS NULL AND module = '') THEN push ELSE id END)::text
-  FROM mesh.releases WHERE finished_at IS NULL AND (`+condition+`))`, arg).Scan(&keys)
+  FROM mesh.releases WHERE finished_at IS NULL AND (`+condition+`))`, arg)
 	if err != nil {
-		return fmt.Errorf("list waiting releases: %w", err)
+		return err
 	}
 	return c.Work.EnqueueMany(ctx, tx, workKind, keys)
 }

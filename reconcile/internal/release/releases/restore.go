@@ -2,10 +2,10 @@ package releases
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
@@ -28,13 +28,9 @@ func FinishRun(ctx context.Context, tx pgx.Tx, ids []string, run api.ReleaseRun)
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	_, err := tx.Exec(ctx, `
+	return store.Exec(ctx, tx, "store the result of the "+run.Kind+" of "+run.Module+" in its releases", `
 UPDATE mesh.releases SET status = jsonb_set(status, '{run}', CASE WHEN module = $3 THEN $2::jsonb ELSE $2::jsonb - 'message' END)
 WHERE id = ANY($1::text[]::bigint[])`, ids, run, run.Module)
-	if err != nil {
-		return fmt.Errorf("store the result of the %s of %s in its releases: %w", run.Kind, run.Module, err)
-	}
-	return nil
 }
 
 // LastDeployed returns the versions that a module has on its nodes, or had before it left them, and the most common one.

@@ -12,6 +12,7 @@ import (
 	jsonv1 "github.com/go-json-experiment/json/v1"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -70,13 +71,9 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0)) RETURNING coalesc
 
 // releasesAhead returns the unfinished releases that r must wait for, oldest first and without their steps.
 func releasesAhead(ctx context.Context, q extension.Queryer, r *release) (ahead []api.Release, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[[]api.Release](ctx, q, "list unfinished releases", `
 SELECT to_jsonb(ARRAY(SELECT status - 'steps' FROM mesh.releases WHERE finished_at IS NULL AND locks && $1 AND (id < $2 OR $2 = 0) ORDER BY id))`,
-		r.locks, r.ID).Scan(&ahead)
-	if err != nil {
-		return nil, fmt.Errorf("list unfinished releases: %w", err)
-	}
-	return ahead, nil
+		r.locks, r.ID)
 }
 
 func load(ctx context.Context, q extension.Queryer, id int64) (*release, error) {
@@ -263,11 +260,8 @@ WHERE finished_at IS NULL`)
 	if err != nil {
 		return fmt.Errorf("end unfinished releases after the restore: %w", err)
 	}
-	_, err = tx.Exec(ctx, `UPDATE mesh.releases SET status = jsonb_set(status, '{run,state}', '"failed"') WHERE status->'run'->>'state' = 'running'`)
-	if err != nil {
-		return fmt.Errorf("end the runs of releases after the restore: %w", err)
-	}
-	return nil
+	return store.Exec(ctx, tx, "end the runs of releases after the restore",
+		`UPDATE mesh.releases SET status = jsonb_set(status, '{run,state}', '"failed"') WHERE status->'run'->>'state' = 'running'`)
 }
 
 func prune(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {

@@ -2,11 +2,11 @@ package releases
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -22,7 +22,7 @@ type Summary struct {
 // Summaries describes the modules that have releases. It omits a module that has had neither an assignment nor a
 // release for a day, so that removed modules disappear.
 func Summaries(ctx context.Context, q extension.Queryer) ([]Summary, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, pgx.RowToStructByPos[Summary], "summarise releases", `
 SELECT m.module, m.unfinished, coalesce(mesh.mesh_now() - m.oldest, '0'), (SELECT status - 'steps' FROM mesh.releases WHERE id = m.last)
 FROM (
   SELECT module, count(*) FILTER (WHERE finished_at IS NULL) AS unfinished,
@@ -30,8 +30,4 @@ FROM (
     max(id) FILTER (WHERE finished_at IS NOT NULL AND NOT status ? 'successor') AS last, max(finished_at) AS finished
   FROM mesh.releases WHERE module <> '' GROUP BY module) AS m
 WHERE m.unfinished > 0 OR m.finished > mesh.mesh_now() - interval '1 day' OR m.module IN (SELECT module FROM mesh.assignments)`)
-	if err != nil {
-		return nil, fmt.Errorf("summarise releases: %w", err)
-	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[Summary])
 }

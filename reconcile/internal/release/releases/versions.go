@@ -2,9 +2,9 @@ package releases
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
@@ -109,17 +109,13 @@ func (c *nodeCache) deployedVersions(ctx context.Context, q extension.Queryer, m
 // releases. An empty node selects all nodes. A declaration counts only if all its modules were applied, so the module's own
 // releases count too.
 func appliedVersions(ctx context.Context, q extension.Queryer, module, node string) (all []splice.Version, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[[]splice.Version](ctx, q, "read the earlier versions of module "+module, `
 SELECT coalesce(jsonb_agg(version ORDER BY at DESC, number DESC), '[]') FROM (
   SELECT `+versionSQL+` AS version, pushed_at AS at, generation AS number FROM mesh.declarations d
   WHERE $2 IN ('', node) AND outcome = 'applied' AND body->'modules' ? $1 AND (release IS NULL
     OR release IN (SELECT push FROM mesh.releases WHERE module = $1 AND status->>'state' = 'pushed'))
   UNION ALL SELECT after.value, finished_at, id FROM mesh.releases, jsonb_each(nullif(versions->'after', 'null')) after
-  WHERE module = $1 AND status->>'state' = 'succeeded' AND $2 IN ('', after.key)) applied`, module, node).Scan(&all)
-	if err != nil {
-		return nil, fmt.Errorf("read the earlier versions of module %s: %w", module, err)
-	}
-	return all, nil
+  WHERE module = $1 AND status->>'state' = 'succeeded' AND $2 IN ('', after.key)) applied`, module, node)
 }
 
 // pastChange is the effect of a successful release.
@@ -131,14 +127,10 @@ type pastChange struct {
 
 // pastChanges returns the changes made by the module's successful releases, newest first.
 func pastChanges(ctx context.Context, q extension.Queryer, module string) (all []pastChange, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[[]pastChange](ctx, q, "read the releases of module "+module, `
 SELECT coalesce(jsonb_agg(versions || jsonb_build_object('kind', status->'kind', 'pushed', push IS NOT NULL) ORDER BY id DESC), '[]')
 FROM mesh.releases WHERE module = $1 AND status->>'state' IN ('succeeded', 'pushed')`,
-		module).Scan(&all)
-	if err != nil {
-		return nil, fmt.Errorf("read the releases of module %s: %w", module, err)
-	}
-	return all, nil
+		module)
 }
 
 // beforeWaves returns the versions before the first of changes. If pushes have brought one version to a few nodes at a time, it returns

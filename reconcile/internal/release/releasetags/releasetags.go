@@ -8,19 +8,16 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // hasReleaseTags reports whether the catalogue is new enough to follow patterns.
 func hasReleaseTags(ctx context.Context, q extension.Queryer) (exists bool, _ error) {
-	err := q.QueryRow(ctx, `
+	return store.Value[bool](ctx, q, "look for the catalogue's release tags", `
 SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-  WHERE (n.nspname, c.relname) = ('catalogue', 'release_tags') AND has_table_privilege(c.oid, 'SELECT'))`).Scan(&exists)
-	if err != nil {
-		return false, fmt.Errorf("look for the catalogue's release tags: %w", err)
-	}
-	return exists, nil
+  WHERE (n.nspname, c.relname) = ('catalogue', 'release_tags') AND has_table_privilege(c.oid, 'SELECT'))`)
 }
 
 // DescribeStepDown returns a text such as "v1.10.1 to v1.10.0" if going from one source to the other is a step down, or else "".
@@ -32,17 +29,13 @@ func DescribeStepDown(ctx context.Context, q extension.Queryer, from, to schema.
 	if !supported {
 		return "", nil
 	}
-	err = q.QueryRow(ctx, `
+	return store.Value[string](ctx, q, "compare the release tags of "+to.Repository, `
 SELECT coalesce(min(higher.tag || ' to ' || lower.tag), '') FROM catalogue.repositories r
 LEFT JOIN catalogue.repositories parent ON parent.id = r.parent_id
 JOIN catalogue.release_tags higher ON (higher.repository_id, higher.commit) = (r.id, $3)
 JOIN catalogue.release_tags lower ON (lower.repository_id, lower.commit) = (r.id, $4)
 WHERE coalesce(parent.url, r.url) = $1 AND r.environment = $2 AND higher.version > lower.version`,
-		to.Repository, to.Environment, from.Commit, to.Commit).Scan(&text)
-	if err != nil {
-		return "", fmt.Errorf("compare the release tags of %s: %w", to.Repository, err)
-	}
-	return text, nil
+		to.Repository, to.Environment, from.Commit, to.Commit)
 }
 
 // CommitsAboveWatchedTag returns, by module, the commits of the higher tags that its repository has followed before.

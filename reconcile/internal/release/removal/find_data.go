@@ -2,12 +2,12 @@ package removal
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -38,10 +38,10 @@ func (p *Plan) addExtras(ctx context.Context, q extension.Queryer) error {
 	if p.Extras != nil || !slices.ContainsFunc(p.Data, func(d Data) bool { return d.Provider != "" }) {
 		return nil
 	}
-	var digests []string
-	err := q.QueryRow(ctx, `SELECT ARRAY(SELECT DISTINCT body->'modules'->>$1::text FROM mesh.declarations WHERE body->'modules' ? $1)`, p.Module).Scan(&digests)
+	digests, err := store.Value[[]string](ctx, q, "list the past versions of "+p.Module,
+		`SELECT ARRAY(SELECT DISTINCT body->'modules'->>$1::text FROM mesh.declarations WHERE body->'modules' ? $1)`, p.Module)
 	if err != nil {
-		return fmt.Errorf("list the past versions of %s: %w", p.Module, err)
+		return err
 	}
 	last, _, err := releases.LastDeployed(ctx, q, p.Module) // it outlives the declarations
 	if err != nil {
@@ -134,12 +134,8 @@ func (p *Plan) addDatabases(ctx context.Context, q extension.Queryer, mesh compo
 
 // deployedDigests returns a module's manifest in the last declaration of each node that has it.
 func deployedDigests(ctx context.Context, q extension.Queryer, module string) (byNode map[string]string, err error) {
-	err = q.QueryRow(ctx, `
+	return store.Value[map[string]string](ctx, q, "list the deployed versions of "+module, `
 SELECT coalesce(jsonb_object_agg(n.name, d.digest), '{}') FROM mesh.nodes n, LATERAL (
   SELECT body->'modules'->>$1::text AS digest FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d
-WHERE d.digest IS NOT NULL`, module).Scan(&byNode)
-	if err != nil {
-		return nil, fmt.Errorf("list the deployed versions of %s: %w", module, err)
-	}
-	return byNode, nil
+WHERE d.digest IS NOT NULL`, module)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	protocol "github.com/mesh-control/mesh/internal/protocol/recovery"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -33,10 +34,10 @@ type recoverer struct {
 
 // CollectSections returns the extensions' additions to the declarations that remain to be sent.
 func (r *Progress) CollectSections(ctx context.Context, c *extension.Context) (map[string]extension.Section, error) {
-	var labels map[string]map[string]string
-	err := c.Store.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(name, labels), '{}') FROM mesh.nodes`).Scan(&labels)
+	labels, err := store.Value[map[string]map[string]string](ctx, c.Store, "read the nodes' labels",
+		`SELECT coalesce(jsonb_object_agg(name, labels), '{}') FROM mesh.nodes`)
 	if err != nil {
-		return nil, fmt.Errorf("read the nodes' labels: %w", err)
+		return nil, err
 	}
 	sections := map[string]extension.Section{}
 	for name := range labels {

@@ -4,10 +4,10 @@ package survey
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -71,12 +71,11 @@ func Take(ctx context.Context, q extension.Queryer) (s *Survey, err error) {
 }
 
 func readDeployed(ctx context.Context, q extension.Queryer) (map[string]map[string]schema.Manifest, error) {
-	var byNode map[string]map[string]string
-	err := q.QueryRow(ctx, `
+	byNode, err := store.Value[map[string]map[string]string](ctx, q, "list the deployed modules", `
 SELECT coalesce(jsonb_object_agg(name, body->'modules'), '{}') FROM mesh.nodes,
-  LATERAL (SELECT body FROM mesh.declarations WHERE node = name ORDER BY epoch DESC, generation DESC LIMIT 1) d`).Scan(&byNode)
+  LATERAL (SELECT body FROM mesh.declarations WHERE node = name ORDER BY epoch DESC, generation DESC LIMIT 1) d`)
 	if err != nil {
-		return nil, fmt.Errorf("list the deployed modules: %w", err)
+		return nil, err
 	}
 	digests := map[string]bool{}
 	for _, modules := range byNode {
