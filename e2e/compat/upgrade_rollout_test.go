@@ -4,6 +4,9 @@ package compat
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
@@ -19,6 +22,7 @@ func TestUpgradeEndsARolloutAndKeepsOlderHostsWorkingVersion5(t *testing.T) {
 	shop := front.newStack("shop")
 	shop.launch()
 	shop.writeData("saved")
+	backup := in.backUpModuleAndMesh("shop")
 	oldHost, oldController := in.versions()
 	current := buildCurrentCheckout(t)
 
@@ -34,17 +38,71 @@ func TestUpgradeEndsARolloutAndKeepsOlderHostsWorkingVersion5(t *testing.T) {
 		func() bool { return in.rolloutState() != api.RolloutRunning }, func() string { return in.runMesh("rollout", "ls") })
 	assertEqual(t, "rollout", in.rolloutState(), api.RolloutDone)
 	assertEqual(t, "config of the rollout", shop.runInContainer(`echo "$GREETING"`), "rollout")
+
+	t.Log("roll the controller back, push with the old one, and upgrade it again")
+	in.runMesh("rollback", "controller")
+	in.awaitVersions(func(_, controller string) bool { return controller == oldController })
+	in.runMesh("config", "set", "shop", "GREETING=older", "--plain")
+	in.runMesh("push", node)
+	assertEqual(t, "config of the old controller's push", shop.runInContainer(`echo "$GREETING"`), "older")
+	in.runMesh("deploy", "controller", "--retry")
+	in.awaitVersions(func(_, controller string) bool { return controller != oldController })
+	assertEqual(t, "plan after the second upgrade", in.plannedModules(), "")
 	in.runMesh("config", "set", "shop", "GREETING=hello", "--plain")
+	assertEqual(t, "plan after a change", in.plannedModules(), "shop")
 	shop.deployEdit("released CLI and host")
 
 	t.Log("upgrade the rest")
 	containers := in.containerIDsAndStartTimes("shop")
 	in.tools = current
-	in.runDocumentedUpgrade()
+	in.runMesh("build", "--behind")
+	in.runMesh("push", "--behind")
 	in.awaitVersions(func(host, _ string) bool { return host != oldHost })
 	assertEqual(t, "containers after the upgrade", in.containerIDsAndStartTimes("shop"), containers)
+	in.runMesh("behind", "--exit-code")
 	shop.deployEdit("current CLI and host")
 	shop.assertData("after the upgrade", "saved")
+
+	t.Log("change the data, and restore the release's backup")
+	shop.writeData("unsaved")
+	in.runMesh("backup", "restore", "shop", backup.id)
+	shop.assertData("after the restore", "saved")
+
+	t.Log("edit one shipped module")
+	in.editOwnSource("internal/programs/redis/server.go")
+	assertEqual(t, "modules that are behind", in.behindModules(), "mesh-redis")
+}
+
+// plannedModules returns the modules that a push would release.
+func (in *installation) plannedModules() string {
+	var plan api.PlanOut
+	must(in.t, json.Unmarshal([]byte(in.runMesh("plan", "-o", "json")), &plan))
+	var modules []string
+	for _, release := range plan.Modules {
+		modules = append(modules, release.Module)
+	}
+	return strings.Join(modules, " ")
+}
+
+// behindModules returns the modules that need a build.
+func (in *installation) behindModules() string {
+	var behind api.BehindOut
+	must(in.t, json.Unmarshal([]byte(in.runMesh("behind", "-o", "json")), &behind))
+	var modules []string
+	for _, status := range behind.Modules {
+		modules = append(modules, status.Module)
+	}
+	return strings.Join(modules, " ")
+}
+
+// editOwnSource commits a change of a Go file to the mesh's copy of Mesh.
+func (in *installation) editOwnSource(file string) {
+	dir := in.t.TempDir()
+	mustRun(in.t, dir, "git", "clone", "--quiet", filepath.Join(filepath.Dir(in.bareRepository()), "mesh.git"), ".")
+	must(in.t, os.WriteFile(filepath.Join(dir, file), []byte(readFile(in.t, dir, file)+"\nconst edited = true\n"), 0o644))
+	mustRun(in.t, dir, "git", "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "--quiet", "--all", "--message=Change")
+	mustRun(in.t, dir, "git", "push", "--quiet")
+	in.runMesh("repo", "refresh")
 }
 
 func (in *installation) rolloutState() string {
