@@ -38,7 +38,7 @@ UPDATE mesh.deferred_pushes SET message = $2, sent = CASE WHEN $3 THEN coalesce(
 	if err != nil {
 		return fmt.Errorf("update the pushes of release %d: %w", release.ID, err)
 	}
-	c.AfterCommit(tx, d.notifyWatchers)
+	c.AfterCommit(tx, d.changed.Notify)
 	return nil
 }
 

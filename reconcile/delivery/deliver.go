@@ -90,6 +90,6 @@ WHERE node = $1 AND acknowledged_at IS NULL AND
 	if err != nil {
 		return err
 	}
-	c.AfterCommit(tx, d.notifyWatchers)
+	c.AfterCommit(tx, d.changed.Notify)
 	return recordPushOutcomes(ctx, tx, report)
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/broadcast"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -37,9 +38,7 @@ type Delivery struct {
 	releaser Releaser
 	running  sync.WaitGroup
 	stop     context.CancelFunc
-
-	mu      sync.Mutex
-	changed chan struct{}
+	changed  broadcast.Signal // this controller has stored a report, or the progress of a push
 }
 
 // New returns a Delivery. It does no I/O until the extension starts.
@@ -47,7 +46,7 @@ func New(config Config) *Delivery {
 	if config.Log == nil {
 		config.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Delivery{config: config, changed: make(chan struct{})}
+	return &Delivery{config: config}
 }
 
 // Migrations returns the extension's database migrations. The installer also applies them before any

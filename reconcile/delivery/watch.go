@@ -30,28 +30,13 @@ const (
 	watchCheckInterval = 50 * time.Millisecond
 )
 
-// notifyWatchers wakes all pending watchPushes calls.
-func (d *Delivery) notifyWatchers() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	close(d.changed)
-	d.changed = make(chan struct{})
-}
-
-// nextReportSignal returns a channel that is closed when this controller next stores a node's report.
-func (d *Delivery) nextReportSignal() <-chan struct{} {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.changed
-}
-
 // watchPushes waits until every node has a final result, any node's state changes, or watchTimeout expires.
 func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api.DeliveryWatchIn) (api.DeliveryWatchOut, error) {
 	ctx, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
 	var before string
 	for round := 0; ; round++ {
-		wake, start := d.nextReportSignal(), time.Now()
+		wake, start := d.changed.Next(), time.Now()
 		out, states, err := readPushStatuses(context.WithoutCancel(ctx), c, in.Generations)
 		if round == 0 {
 			before = states

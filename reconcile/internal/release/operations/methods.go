@@ -64,9 +64,7 @@ func (s *service) watch(ctx context.Context, c *extension.MethodContext, in api.
 	waiting, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
 	for {
-		s.mu.Lock()
-		changed := s.changed
-		s.mu.Unlock()
+		changed := s.changed.Next()
 		op, err := load(context.WithoutCancel(ctx), c.Store, in.ID) // a client that stops watching is no error
 		if err != nil {
 			return api.Operation{}, err
@@ -80,13 +78,6 @@ func (s *service) watch(ctx context.Context, c *extension.MethodContext, in api.
 		case <-time.After(watchPollInterval):
 		}
 	}
-}
-
-func (s *service) notifyWatchers() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	close(s.changed)
-	s.changed = make(chan struct{})
 }
 
 // update calls change on an operation unless it has finished, and returns its status.

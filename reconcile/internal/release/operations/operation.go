@@ -150,7 +150,7 @@ WHERE id = $1 AND revision = $2`, op.ID, op.Revision, op.storedStatus(), op.task
 		return errStale
 	}
 	op.Revision++
-	s.ext.AfterCommit(tx, s.notifyWatchers)
+	s.ext.AfterCommit(tx, s.changed.Notify)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/broadcast"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
@@ -46,17 +47,17 @@ var kinds = map[api.OperationKind]kind{
 }
 
 type service struct {
-	ext    *extension.Context
-	points restorepoint.Service
+	ext     *extension.Context
+	points  restorepoint.Service
+	changed broadcast.Signal // this controller has changed an operation
 
-	mu      sync.Mutex
-	changed chan struct{}   // closed when this controller changes an operation
-	waits   map[string]bool // the long polls in progress; see [runner.wakeAfter]
+	mu    sync.Mutex
+	waits map[string]bool // the long polls in progress; see [runner.wakeAfter]
 }
 
 // Extension returns the extension to register with the controller.
 func Extension(points restorepoint.Service) extension.Extension {
-	s := &service{points: points, changed: make(chan struct{}), waits: map[string]bool{}}
+	s := &service{points: points, waits: map[string]bool{}}
 	return extension.Extension{
 		Name:       "operations",
 		Requires:   []string{"releases", "removal", "tenancy"},

@@ -280,9 +280,7 @@ func (s *service) watch(ctx context.Context, c *extension.MethodContext, in api.
 	waiting, cancel := c.Linger(ctx, watchTimeout)
 	defer cancel()
 	for {
-		s.mu.Lock()
-		changed := s.changed
-		s.mu.Unlock()
+		changed := s.changed.Next()
 		status, err := loadStatus(ctx, c.Store, in.ID)
 		if err != nil || status.Done() || status.Revision > in.After || waiting.Err() != nil {
 			limitRelease(scope, &status)
@@ -294,11 +292,4 @@ func (s *service) watch(ctx context.Context, c *extension.MethodContext, in api.
 		case <-time.After(watchPollInterval):
 		}
 	}
-}
-
-func (s *service) notifyWatchers() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	close(s.changed)
-	s.changed = make(chan struct{})
 }

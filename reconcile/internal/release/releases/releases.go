@@ -5,11 +5,11 @@ import (
 	"embed"
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/broadcast"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -33,14 +33,12 @@ type service struct {
 	ext         *extension.Context
 	started     time.Time
 	defaultSoak time.Duration
-
-	mu      sync.Mutex
-	changed chan struct{} // closed when this controller changes a release
+	changed     broadcast.Signal // this controller has changed a release
 }
 
 // Extension returns the extension to register with the controller.
 func Extension(d *delivery.Delivery, points restorepoint.Service, defaultSoak time.Duration) extension.Extension {
-	s := &service{delivery: d, points: points, defaultSoak: defaultSoak, started: time.Now(), changed: make(chan struct{})}
+	s := &service{delivery: d, points: points, defaultSoak: defaultSoak, started: time.Now()}
 	if d != nil {
 		d.UseReleaser(s)
 	}

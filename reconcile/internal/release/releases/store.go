@@ -229,7 +229,7 @@ WHERE id = $1`, r.ID, r.status(), changedVersions, r.awaitedNodes(), progress, r
 	if err != nil {
 		return err
 	}
-	s.ext.AfterCommit(tx, s.notifyWatchers)
+	s.ext.AfterCommit(tx, s.changed.Notify)
 	if r.Kind == api.ReleasePush {
 		return s.delivery.UpdateDeferredPush(ctx, s.ext, tx, r.status())
 	}
