@@ -62,13 +62,18 @@ func withoutAddressChanges(blocked []api.Blocked, last, next splice.State) []api
 	})
 }
 
+func (c choice) rejectedModules() (modules []string) {
+	for _, b := range c.rejected {
+		modules = append(modules, b.Module)
+	}
+	return modules
+}
+
 // hash returns [api.NodePlan.Hash]. It covers the modules that are held back, so that a push cannot release one that its plan did not.
 func (c choice) hash(retry bool) string {
 	held := slices.Clone(c.postponed)
-	for _, b := range c.rejected {
-		if !retry {
-			held = append(held, b.Module)
-		}
+	if !retry {
+		held = append(held, c.rejectedModules()...)
 	}
 	if len(held) == 0 {
 		return c.composedHash

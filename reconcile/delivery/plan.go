@@ -130,10 +130,7 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 		return nil, err
 	}
 	next, held := c.next, c.rejected
-	plan := &api.NodePlan{Node: f.Name, Hash: c.hash(p.retry), Pins: f.Pins, Suspended: last.Suspended}
-	for _, blocked := range held {
-		plan.RolledBack = append(plan.RolledBack, blocked.Module)
-	}
+	plan := &api.NodePlan{Node: f.Name, Hash: c.hash(p.retry), Pins: f.Pins, Suspended: last.Suspended, RolledBack: c.rejectedModules()}
 	if p.retry {
 		held = nil
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -28,23 +26,13 @@ func hashPlan(nodes []api.NodePlan) string {
 
 // requireExactPlans locks the nodes' declarations, and returns an error unless each node can be sent its plan.
 func (d *Delivery) requireExactPlans(ctx context.Context, c *extension.MethodContext, push api.PushIn) error {
-	scope, err := d.readScope(ctx, c.Tx, selectionOf(c), slices.Collect(maps.Keys(push.Plans)), push.Retry)
+	reviewed, err := d.reviewPlans(ctx, c.Tx, selectionOf(c), push.Plans, push.Retry, true)
 	if err != nil {
 		return err
 	}
-	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(push.Plans)), batchSize) {
-		in, err := readPushInputs(ctx, c.Tx, nodes, scope, true)
-		if err != nil {
-			return err
-		}
-		checked, err := in.checkPushes(nodes, push.Plans, push.Retry)
-		if err != nil {
-			return err
-		}
-		for _, p := range checked {
-			if p.result.State != api.NodePushed {
-				return &api.Error{Code: api.CodeBlocked, Message: "nothing was pushed: " + p.result.Node + ": " + p.result.Message, Remedy: "review mesh plan again"}
-			}
+	for _, r := range reviewed {
+		if r.Result.State != api.NodePushed {
+			return &api.Error{Code: api.CodeBlocked, Message: "nothing was pushed: " + r.Result.Node + ": " + r.Result.Message, Remedy: "review mesh plan again"}
 		}
 	}
 	return nil

@@ -3,14 +3,11 @@ package delivery
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
-	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
@@ -121,131 +118,31 @@ func (d *Delivery) pushPlans(ctx context.Context, c *extension.MethodContext, in
 
 // PushAtOnce locks the nodes in name order, and sends each its whole reviewed declaration, without releases.
 func (d *Delivery) PushAtOnce(ctx context.Context, c *extension.MethodContext, plans map[string]string, retry bool) ([]api.NodePush, error) {
-	scope, err := d.readScope(ctx, c.Tx, selectionOf(c), slices.Collect(maps.Keys(plans)), retry)
+	reviewed, err := d.reviewPlans(ctx, c.Tx, selectionOf(c), plans, retry, true)
 	if err != nil {
 		return nil, err
 	}
 	var results []api.NodePush
 	var retried []string
-	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(plans)), batchSize) {
-		in, err := readPushInputs(ctx, c.Tx, nodes, scope, true)
-		if err != nil {
-			return nil, err
-		}
-		checked, err := in.checkPushes(nodes, plans, retry)
-		if err != nil {
-			return nil, err
-		}
+	for batch := range slices.Chunk(reviewed, batchSize) {
 		var allowed []outgoing
-		for _, p := range checked {
-			if p.result.State == api.NodePushed {
-				allowed = append(allowed, outgoing{last: p.last, next: p.next, retry: p.retry, whole: true})
-				retried = append(retried, p.retry...)
+		for _, r := range batch {
+			if r.Result.State == api.NodePushed {
+				allowed = append(allowed, outgoing{last: r.Last.Expand(), next: r.Next.Expand(), retry: r.Retry, whole: true})
+				retried = append(retried, r.Retry...)
 			}
 		}
 		sent, err := d.signAndDeliver(ctx, c.Context, c.Tx, Update{By: c.Caller.Name}, allowed)
 		if err != nil {
 			return nil, err
 		}
-		for _, p := range checked {
-			if now, wasSent := sent[p.result.Node]; wasSent {
-				p.result.Generation = now.Generation
-				p.result.Again = now.Generation == p.last.Generation && now.Epoch == p.last.Epoch
+		for _, r := range batch {
+			if now, wasSent := sent[r.Result.Node]; wasSent {
+				r.Result.Generation = now.Generation
+				r.Result.Again = now.Generation == r.Last.State.Outline.Generation && now.Epoch == r.Last.State.Outline.Epoch
 			}
-			results = append(results, p.result)
+			results = append(results, r.Result)
 		}
-	}
-	if len(retried) == 0 {
-		return results, nil
 	}
 	return results, ForgetRejections(ctx, c.Tx, retried...)
-}
-
-// pushInputs holds the stored state from which plans and pushes are computed.
-type pushInputs struct {
-	pushScope
-	composed    map[string]*composedState
-	last        map[string]Pushed
-	rejections  Rejections
-	busy        map[string]api.Blocked
-	conflicts   moduledata.Conflicts
-	leftVolumes map[string]map[string]api.Blocked // by node and module
-	silent      []string                          // the nodes that have not reported since the mesh was restored; read only if it matters
-}
-
-func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, scope pushScope, lock bool) (in pushInputs, err error) {
-	in.pushScope = scope
-	if in.composed, err = readComposedStates(ctx, q, nodes, lock); err != nil {
-		return in, err
-	}
-	if in.last, err = ReadPushedBriefly(ctx, q, nodes); err != nil {
-		return in, err
-	}
-	if in.busy, err = readBusyModules(ctx, q, scope.unfinished); err != nil {
-		return in, err
-	}
-	if in.leftVolumes, err = in.findLeftVolumes(ctx, q); err != nil {
-		return in, err
-	}
-	if in.conflicts, err = moduledata.ReadConflicts(ctx, q); err != nil {
-		return in, err
-	}
-	if slices.ContainsFunc(nodes, func(node string) bool { return in.last[node].aheadOfBackup() }) {
-		if in.silent, err = inventory.SilentSinceRestore(ctx, q); err != nil {
-			return in, err
-		}
-	}
-	in.rejections, err = ReadRejections(ctx, q)
-	return in, err
-}
-
-// checkedPush is what a node may be sent; see [Reviewed].
-type checkedPush struct {
-	result api.NodePush
-	last   Pushed
-	next   splice.State
-	retry  []string
-}
-
-// checkPushes decides what each node may be sent.
-func (in pushInputs) checkPushes(nodes []string, plans map[string]string, retry bool) ([]checkedPush, error) {
-	all := make([]checkedPush, len(nodes))
-	return all, inParallel(len(nodes), func(i int) (err error) {
-		all[i], err = in.checkPush(nodes[i], plans[nodes[i]], retry)
-		return err
-	})
-}
-
-func (in pushInputs) checkPush(node, hash string, retry bool) (checkedPush, error) {
-	refuse := func(state, message string) (checkedPush, error) {
-		return checkedPush{result: api.NodePush{Node: node, State: state, Message: message}}, nil
-	}
-	last, conflicts := in.last[node], in.conflicts.On(node)
-	if in.composed[node] == nil {
-		return refuse(api.PushConflict, "there is no plan for this node")
-	}
-	c, err := in.choose(node, retry)
-	if err != nil {
-		return checkedPush{}, err
-	}
-	switch {
-	case !c.matches(hash, retry):
-		return refuse(api.PushConflict, "the node's desired state changed after the plan was shown")
-	case last.Suspended != "":
-		return refuse(api.NodeSuspended, last.Suspended+"; mesh node resume "+node)
-	case len(conflicts) > 0:
-		return refuse(api.PushConflict, conflicts[0].String()+"; "+conflicts[0].Remedy())
-	case inventory.PredatesRestore(last.Report):
-		return refuse(api.PushConflict, silentSinceRestore+"; push again when it has, or if it is lost, run mesh node forget "+node)
-	}
-	if doubt := in.possibleMove(last); doubt != nil {
-		return refuse(api.PushConflict, doubt.Message+"; "+doubt.Remedy)
-	}
-	p := checkedPush{result: api.NodePush{Node: node, State: api.NodePushed, Blocked: in.selection.keepSelected(c.blocked)}, last: last, next: c.next}
-	for _, blocked := range c.rejected {
-		if retry {
-			p.retry = append(p.retry, blocked.Module)
-		}
-	}
-	return p, nil
 }

@@ -43,6 +43,9 @@ INSERT INTO mesh.rejected_versions (module, node, version, content, cause) SELEC
 
 // ForgetRejections allows the modules' failed versions to be tried again.
 func ForgetRejections(ctx context.Context, tx pgx.Tx, modules ...string) error {
+	if len(modules) == 0 {
+		return nil
+	}
 	return work.QueueExec(ctx, tx, "forget failed releases", `DELETE FROM mesh.rejected_versions WHERE module = ANY($1)`, slices.Clone(modules))
 }
 

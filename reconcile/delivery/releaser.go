@@ -2,12 +2,10 @@ package delivery
 
 import (
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -60,64 +58,6 @@ func (u Unfinished) unwanted(last, next splice.State, blocked []api.Blocked) (mo
 	}
 	slices.Sort(modules)
 	return modules
-}
-
-// Reviewed is a node's part of a push. It may be sent if its result's state is [api.NodePushed].
-type Reviewed struct {
-	Result  api.NodePush
-	Last    CompactPushed
-	Next    splice.Compact // the reviewed declaration, without the changes that are held back
-	Changed []string       // the modules to add, update or remove
-	Retry   []string       // the modules whose version has failed before
-	Missed  []string       // the modules that would have changed, if the node has a conflict
-}
-
-// ReadReviewed checks that the nodes' composed declarations still have the hashes in plans. The result is sorted by node.
-func (d *Delivery) ReadReviewed(ctx context.Context, q inventory.Queryer, plans map[string]string, retry bool) ([]Reviewed, error) {
-	return d.ReadSelected(ctx, q, nil, plans, retry)
-}
-
-// ReadSelected is like [Delivery.ReadReviewed], for a push that is limited to a selection, unless that is nil.
-func (d *Delivery) ReadSelected(ctx context.Context, q inventory.Queryer, selected *parent.Selection, plans map[string]string, retry bool) ([]Reviewed, error) {
-	scope, err := d.readScope(ctx, q, (*selection)(selected), slices.Collect(maps.Keys(plans)), retry)
-	if err != nil {
-		return nil, err
-	}
-	var all []Reviewed
-	var compactor splice.Compactor
-	for nodes := range slices.Chunk(slices.Sorted(maps.Keys(plans)), batchSize) {
-		in, err := readPushInputs(ctx, q, nodes, scope, false)
-		if err != nil {
-			return nil, err
-		}
-		batch := make([]Reviewed, len(nodes))
-		err = inParallel(len(nodes), func(i int) (err error) {
-			batch[i], err = in.review(nodes[i], plans[nodes[i]], retry, &compactor)
-			return err
-		})
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, batch...)
-	}
-	return all, nil
-}
-
-func (in pushInputs) review(node, hash string, retry bool, compactor *splice.Compactor) (Reviewed, error) {
-	p, err := in.checkPush(node, hash, retry)
-	if err != nil {
-		return Reviewed{}, err
-	}
-	if desired := in.composed[node]; desired != nil && p.result.State == api.PushConflict {
-		return Reviewed{Result: p.result, Missed: splice.ChangedModules(in.last[node].State, desired.state())}, nil
-	}
-	return Reviewed{
-		Result:  p.result,
-		Last:    p.last.Compact(compactor),
-		Next:    compactor.Compact(p.next),
-		Changed: slices.Concat(splice.ChangedModules(p.last.State, p.next), in.unfinished.unwanted(p.last.State, p.next, p.result.Blocked)),
-		Retry:   p.retry,
-	}, nil
 }
 
 // CompactPushed is a [Pushed] that takes little memory.
