@@ -62,18 +62,6 @@ func Compose(ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, secti
 	return composeFromInputs(ctx, tx, secretStore, nil, sections, inputs, node)
 }
 
-// composeKeepingProtection is like [Compose], but the node's routes keep their deployed passwords and conditions.
-func composeKeepingProtection(
-	ctx context.Context, tx pgx.Tx, secretStore *secrets.Secrets, devices extension.Devices, sections extension.Section, node string,
-) ([]string, error) {
-	inputs, err := readComposeInputs(ctx, tx, []string{node})
-	if err != nil {
-		return nil, err
-	}
-	inputs.keepsProtection = true
-	return composeFromInputs(ctx, tx, secretStore, devices, sections, inputs, node)
-}
-
 // composeFromInputs is [Compose] for a caller that has already read the mesh. If devices is not nil, it also allocates the devices
 // that the node's modules claim.
 func composeFromInputs(
@@ -219,27 +207,17 @@ func NodesWithBlockedModules(ctx context.Context, q inventory.Queryer, nodes []s
 
 // LastPushed returns the last declaration pushed to a node, or nil if there is none.
 func LastPushed(ctx context.Context, q inventory.Queryer, node string) (*schema.Declaration, error) {
-	var body []byte
-	err := q.QueryRow(ctx, `SELECT body FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1`, node).Scan(&body)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the last declaration pushed to node %s: %w", node, err)
-	}
-	var declaration schema.Declaration
-	if err := decodeStored(body, &declaration); err != nil {
-		return nil, fmt.Errorf("decode the last declaration pushed to node %s: %w", node, err)
-	}
-	return &declaration, nil
+	return store.Value[*schema.Declaration](ctx, q, "read the last declaration pushed to node "+node,
+		`SELECT (SELECT body FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1)`, node)
 }
 
 // Composed returns a node's most recently composed declaration and its blocked modules.
 func Composed(ctx context.Context, q inventory.Queryer, node string) (schema.Declaration, []api.Blocked, error) {
-	c, err := readComposedDeclaration(ctx, q, node, false)
+	all, err := readComposedStates(ctx, q, []string{node}, false)
 	if err != nil {
 		return schema.Declaration{}, nil, err
 	}
+	c := all[node]
 	if c == nil {
 		return schema.Declaration{}, nil, fmt.Errorf("no declaration has been composed yet for node %s", node)
 	}
@@ -249,10 +227,9 @@ func Composed(ctx context.Context, q inventory.Queryer, node string) (schema.Dec
 // SectionsOfNode asks the extensions what they add to a node's declaration, and returns the
 // combined additions.
 func SectionsOfNode(ctx context.Context, c *extension.Context, node string) (extension.Section, error) {
-	labels := map[string]string{}
-	err := c.Store.QueryRow(ctx, `SELECT labels FROM mesh.nodes WHERE name = $1`, node).Scan(&labels)
+	labels, err := store.Value[map[string]string](ctx, c.Store, "read the labels of node "+node, `SELECT labels FROM mesh.nodes WHERE name = $1`, node)
 	if err != nil {
-		return extension.Section{}, fmt.Errorf("read the labels of node %s: %w", node, err)
+		return extension.Section{}, err
 	}
 	return c.Sections(ctx, extension.Node{Name: node, Labels: labels})
 }

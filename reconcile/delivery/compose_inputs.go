@@ -2,11 +2,9 @@ package delivery
 
 import (
 	"context"
-	"fmt"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -35,24 +33,7 @@ func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string)
 	if in.contest, err = readRouteContest(ctx, q); err != nil {
 		return in, err
 	}
-	in.labels, err = readLabels(ctx, q, nodes)
+	in.labels, err = store.Value[map[string]map[string]string](ctx, q, "read the labels of nodes",
+		`SELECT jsonb_object_agg(name, labels) FROM mesh.nodes WHERE name IN (SELECT unnest($1::text[]))`, nodes)
 	return in, err
-}
-
-func readLabels(ctx context.Context, q inventory.Queryer, nodes []string) (map[string]map[string]string, error) {
-	rows, err := q.Query(ctx, `SELECT name, labels FROM mesh.nodes WHERE name IN (SELECT unnest($1::text[]))`, nodes)
-	if err != nil {
-		return nil, fmt.Errorf("read the labels of nodes: %w", err)
-	}
-	byNode := make(map[string]map[string]string, len(nodes))
-	var node string
-	var labels map[string]string
-	_, err = pgx.ForEachRow(rows, []any{&node, &labels}, func() error {
-		byNode[node], labels = labels, nil
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read the labels of nodes: %w", err)
-	}
-	return byNode, nil
 }

@@ -52,10 +52,9 @@ type deferredPush struct {
 
 // readDeferredPushes returns, by node, the pushes that reserved the given generations.
 func readDeferredPushes(ctx context.Context, q inventory.Queryer, generations map[string]int64) (all map[string]deferredPush, err error) {
-	nodes, reserved := splitGenerations(generations)
 	return store.Value[map[string]deferredPush](ctx, q, "look up deferred pushes", `
 SELECT coalesce(jsonb_object_agg(node, to_jsonb(p)), '{}') FROM mesh.deferred_pushes p
-WHERE (node, reserved) IN (SELECT * FROM unnest($1::text[], $2::bigint[]))`, nodes, reserved)
+WHERE (node, reserved) IN (SELECT key, value::bigint FROM jsonb_each($1))`, generations)
 }
 
 // watchedPushStatus is like pushStatus, but follows the deferred push that reserved the generation, unless that is zero.

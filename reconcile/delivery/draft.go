@@ -25,11 +25,11 @@ type Draft struct {
 
 // ReadComposed returns a node's desired state, which is empty if it has not been composed yet.
 func ReadComposed(ctx context.Context, q inventory.Queryer, node string) (splice.State, error) {
-	composed, err := readComposedDeclaration(ctx, q, node, false)
-	if composed == nil {
+	all, err := readComposedStates(ctx, q, []string{node}, false)
+	if all[node] == nil {
 		return splice.Empty(node), err
 	}
-	return composed.state(), nil
+	return all[node].state(), nil
 }
 
 // SectionsOf returns the extensions' additions to the declarations of a module's nodes. It must be called outside

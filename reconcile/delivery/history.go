@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/work"
@@ -63,36 +64,22 @@ func (d *Delivery) listPushHistory(ctx context.Context, q inventory.Queryer, in 
 	if in.Limit <= 0 {
 		in.Limit = defaultHistoryLimit
 	}
-	rows, err := q.Query(ctx, `
-SELECT generation, hash, pushed_at, pushed_by, outcome, cause, settled_at, coalesce(rolled_back_to, 0), coalesce(body->'modules', '{}')
-FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT $2`, in.Node, in.Limit+1)
-	if err != nil {
-		return out, fmt.Errorf("read the push history of node %s: %w", in.Node, err)
-	}
-	var after map[string]string // modules of the previous row, which is a later generation because rows are sorted newest first
-	_, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (none struct{}, err error) {
-		var g api.Generation
-		var settled *time.Time
-		var modules map[string]string
-		err = row.Scan(&g.Generation, &g.Hash, &g.PushedAt, &g.PushedBy, &g.State, &g.Cause, &settled, &g.RolledBackTo, &modules)
-		if g.SettledAt = timeOrZero(settled); g.State == "" {
-			g.State = api.PushSuperseded
-			if len(out.Generations) == 0 {
-				g.State = api.NodePushed
-			}
-		}
-		if last := len(out.Generations); last > 0 {
-			out.Generations[last-1].Changes = diffModules(modules, after)
-		}
-		g.Changes, after = diffModules(nil, modules), modules
-		out.Generations = append(out.Generations, g)
-		return none, err
-	})
-	if err != nil {
-		return out, fmt.Errorf("read the push history of node %s: %w", in.Node, err)
-	}
-	out.Generations = out.Generations[:min(len(out.Generations), in.Limit)]
-	return out, nil
+	var err error
+	out.Generations, err = store.Rows(ctx, q, scanGeneration, "read the push history of node "+in.Node, `
+SELECT generation, hash, pushed_at, pushed_by, CASE WHEN outcome <> '' THEN outcome WHEN row_number() OVER newest = 1 THEN $3 ELSE $4 END,
+  cause, settled_at, coalesce(rolled_back_to, 0), lead(body->'modules') OVER newest, body->'modules'
+FROM mesh.declarations WHERE node = $1 WINDOW newest AS (ORDER BY epoch DESC, generation DESC) ORDER BY epoch DESC, generation DESC LIMIT $2`,
+		in.Node, in.Limit, api.NodePushed, api.PushSuperseded)
+	return out, err
+}
+
+func scanGeneration(row pgx.CollectableRow) (g api.Generation, _ error) {
+	var settled *time.Time
+	var before, after map[string]string
+	err := row.Scan(&g.Generation, &g.Hash, &g.PushedAt, &g.PushedBy, &g.State, &g.Cause, &settled, &g.RolledBackTo, &before, &after)
+	g.SettledAt = timeOrZero(settled)
+	g.Changes = diffModules(before, after)
+	return g, err
 }
 
 func diffModules(before, after map[string]string) []api.ModuleChange {

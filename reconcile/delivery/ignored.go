@@ -2,10 +2,10 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -44,23 +44,14 @@ func warnAboutIgnoredSections(ctx context.Context, q inventory.Queryer, pushes [
 			nodes = append(nodes, push.Node)
 		}
 	}
-	type row struct {
-		Node     string
-		Sections []byte
-	}
-	ignored, err := readByNode(ctx, q, `
-SELECT name, (body - '{modules,resources}'::text[]) #- '{host,config}' FROM unnest($1::text[]) name,
-  LATERAL (SELECT body FROM mesh.declarations WHERE node = name ORDER BY epoch DESC, generation DESC LIMIT 1) d`, nodes,
-		func(r row) (string, string, error) {
-			var sections schema.Declaration
-			err := decodeStored(r.Sections, &sections)
-			return r.Node, describeIgnoredSections(sections), err
-		})
+	sections, err := store.Value[map[string]schema.Declaration](ctx, q, "read the sections of pushed declarations", `
+SELECT jsonb_object_agg(name, (body - '{modules,resources}'::text[]) #- '{host,config}') FROM unnest($1::text[]) name,
+  LATERAL (SELECT body FROM mesh.declarations WHERE node = name ORDER BY epoch DESC, generation DESC LIMIT 1) d`, nodes)
 	if err != nil {
-		return fmt.Errorf("read the sections of pushed declarations: %w", err)
+		return err
 	}
 	for i, push := range pushes {
-		if warning := ignored[push.Node]; warning != "" {
+		if warning := describeIgnoredSections(sections[push.Node]); warning != "" {
 			pushes[i].Message = "warning: " + warning
 		}
 	}

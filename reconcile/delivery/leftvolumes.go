@@ -73,13 +73,9 @@ func lastManifestOn(ctx context.Context, q inventory.Queryer, last Pushed, modul
 	if digest = cmp.Or(running[module], last.Modules[module]); digest != "" {
 		return digest, nil
 	}
-	err = q.QueryRow(ctx, `
+	return store.Value[string](ctx, q, "look up the last manifest of module "+module+" on node "+last.Node, `
 SELECT coalesce((SELECT body->'modules'->>$2::text FROM mesh.declarations WHERE node = $1 AND body->'modules' ? $2 AND outcome = 'applied'
-  ORDER BY epoch DESC, generation DESC LIMIT 1), '')`, last.Node, module).Scan(&digest)
-	if err != nil {
-		return "", fmt.Errorf("look up the last manifest of module %s on node %s: %w", module, last.Node, err)
-	}
-	return digest, nil
+  ORDER BY epoch DESC, generation DESC LIMIT 1), '')`, last.Node, module)
 }
 
 // blocked returns the reason to hold the change back, or nil.

@@ -9,7 +9,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/jackc/pgx/v5"
 
@@ -29,11 +28,9 @@ type pushPlanner struct {
 	skipsJobs bool
 	reviews   bool // the modules' releases will be planned too
 	compactor splice.Compactor
-	stepDowns stepDownFinder
-	// volumes and pastNodes are loaded on first use and shared by the plans of all nodes.
-	mu        sync.Mutex
-	volumes   []api.Volume
-	pastNodes map[string][]string // maps a module to the nodes that it was ever pushed to
+	volumes   memo[struct{}, []api.Volume]
+	pastNodes memo[string, []string]  // by module: the nodes that it was ever pushed to
+	stepDowns memo[[2]string, string] // see [releasetags.DescribeStepDown], by the digests of both manifests
 }
 
 // plannedNode is a node's plan, with the input for the plans of its modules.
@@ -197,7 +194,7 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 	if err != nil {
 		return err
 	}
-	stepDowns, err := p.stepDowns.warnings(ctx, p.q, before, after)
+	stepDowns, err := p.stepDownWarnings(ctx, before, after)
 	if err != nil {
 		return err
 	}

@@ -64,12 +64,8 @@ type Rejections map[string][]rejection
 
 // ReadRejections returns the failed versions of the given modules, or of all if none is given.
 func ReadRejections(ctx context.Context, q inventory.Queryer, modules ...string) (Rejections, error) {
-	rows, err := q.Query(ctx, `
+	all, err := store.Rows(ctx, q, pgx.RowToStructByPos[rejection], "look up failed releases", `
 SELECT module, node, version, content, cause FROM mesh.rejected_versions WHERE $1::text[] IS NULL OR module = ANY($1) ORDER BY node`, modules)
-	if err != nil {
-		return nil, fmt.Errorf("look up failed releases: %w", err)
-	}
-	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[rejection])
 	byModule := Rejections{}
 	for _, r := range all {
 		byModule[r.Module] = append(byModule[r.Module], r)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -25,15 +26,9 @@ type rollbackTarget struct {
 	pushedAt    time.Time
 	pushedBy    string
 	modules     map[string]string
-	assignments []api.Assignment
-}
-
-// restoredState is a node's desired state for a rollback, computed from the assignments that the node had at
-// an earlier push.
-type restoredState struct {
-	rollbackTarget
-	current  *composedState
-	planHash string
+	assignments []api.Assignment // nil if they were not recorded
+	// These describe the node's desired state once it has those assignments again.
+	composedHash, planHash string
 }
 
 // planRollback previews a rollback by performing it in a transaction that is then aborted.
@@ -42,7 +37,7 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 	if err := d.Await(ctx, c.Context, []string{in.Node}); err != nil {
 		return out, err
 	}
-	err := d.withRolledBackAssignments(ctx, c, in, func(c *extension.MethodContext, state restoredState) error {
+	err := d.withRolledBackAssignments(ctx, c, in, func(c *extension.MethodContext, state rollbackTarget) error {
 		all, err := readNodeStatuses(ctx, c.Tx, []string{in.Node})
 		if err != nil {
 			return err
@@ -73,14 +68,14 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 // declaration. It fails if that declaration differs from the one the operator previewed.
 func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext, in api.RollbackIn) (api.PushOut, error) {
 	var out api.PushOut
-	err := d.withRolledBackAssignments(ctx, c, in, func(c *extension.MethodContext, state restoredState) error {
+	err := d.withRolledBackAssignments(ctx, c, in, func(c *extension.MethodContext, state rollbackTarget) error {
 		if state.planHash != in.Hash {
 			return &api.Error{
 				Code: api.CodeConflict, Message: "the node's desired state changed after the plan was shown; nothing was pushed",
 				Remedy: fmt.Sprintf("mesh rollback %s --to %d shows the current plan", in.Node, state.generation),
 			}
 		}
-		all, err := d.PushAtOnce(ctx, c, map[string]string{in.Node: state.current.declaration.Hash}, true)
+		all, err := d.PushAtOnce(ctx, c, map[string]string{in.Node: state.composedHash}, true)
 		if err != nil {
 			return err
 		}
@@ -89,14 +84,12 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 			return &api.Error{Code: api.CodeConflict, Message: in.Node + " was not rolled back: " + pushed.Message}
 		}
 		out.Nodes = []api.NodePush{pushed}
-		if !pushed.Again {
-			_, err = c.Tx.Exec(ctx, `UPDATE mesh.declarations SET rolled_back_to = $4 WHERE node = $1 AND epoch = $2 AND generation = $3`,
-				in.Node, d.config.Epoch, pushed.Generation, state.generation)
-			if err != nil {
-				return fmt.Errorf("mark the push to node %s as a rollback: %w", in.Node, err)
-			}
+		if pushed.Again {
+			return nil
 		}
-		return nil
+		return store.Exec(ctx, c.Tx, "mark the push to node "+in.Node+" as a rollback",
+			`UPDATE mesh.declarations SET rolled_back_to = $4 WHERE node = $1 AND epoch = $2 AND generation = $3`,
+			in.Node, d.config.Epoch, pushed.Generation, state.generation)
 	})
 	return out, err
 }
@@ -104,7 +97,7 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 // withRolledBackAssignments opens a transaction, resets the node's module assignments to those of an earlier
 // push (generation), and calls fn in that transaction.
 func (d *Delivery) withRolledBackAssignments(
-	ctx context.Context, c *extension.MethodContext, in api.RollbackIn, fn func(*extension.MethodContext, restoredState) error,
+	ctx context.Context, c *extension.MethodContext, in api.RollbackIn, fn func(*extension.MethodContext, rollbackTarget) error,
 ) error {
 	last, err := ReadPushed(ctx, c.Store, in.Node)
 	if err != nil {
@@ -129,26 +122,32 @@ func (d *Delivery) withRolledBackAssignments(
 
 // restoreGeneration resets a node's assignments and manifests to those of an earlier push, and recomputes the
 // node's declaration. Secrets keep their current values, and routes their deployed protection.
-func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodContext, sections extension.Section, in api.RollbackIn) (restoredState, error) {
-	var state restoredState
-	var err error
-	if state.rollbackTarget, err = findRollbackTarget(ctx, c.Tx, in.Node, in.To); err != nil {
+func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodContext, sections extension.Section, in api.RollbackIn) (rollbackTarget, error) {
+	state, err := findRollbackTarget(ctx, c.Tx, in.Node, in.To)
+	if err != nil {
 		return state, err
 	}
 	if err := inventory.Restore(ctx, c, in.Node, state.assignments, state.modules); err != nil {
 		return state, err
 	}
-	stale, err := composeKeepingProtection(ctx, c.Tx, d.config.Secrets, c.Devices, sections, in.Node)
-	if err == nil {
-		err = c.Work.EnqueueMany(ctx, c.Tx, extension.ComposeKind, append(stale, in.Node)) // so that a kept protection shows as pending again
-	}
+	inputs, err := readComposeInputs(ctx, c.Tx, []string{in.Node})
 	if err != nil {
 		return state, err
 	}
-	if state.current, err = readComposedDeclaration(ctx, c.Tx, in.Node, true); err != nil {
+	inputs.keepsProtection = true
+	stale, err := composeFromInputs(ctx, c.Tx, d.config.Secrets, c.Devices, sections, inputs, in.Node)
+	if err != nil {
 		return state, err
 	}
-	for _, blocked := range state.current.blocked {
+	// The node itself is composed again, so that a kept protection shows as pending.
+	if err := c.Work.EnqueueMany(ctx, c.Tx, extension.ComposeKind, append(stale, in.Node)); err != nil {
+		return state, err
+	}
+	declaration, held, err := Composed(ctx, c.Tx, in.Node) // composing it has locked it
+	if err != nil {
+		return state, err
+	}
+	for _, blocked := range held {
 		if state.modules[blocked.Module] != "" {
 			return state, &api.Error{
 				Code:    api.CodeBlocked,
@@ -157,7 +156,8 @@ func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodCon
 			}
 		}
 	}
-	state.planHash, err = hashWithoutSecrets(state.current.declaration)
+	state.composedHash = declaration.Hash
+	state.planHash, err = hashWithoutSecrets(declaration)
 	return state, err
 }
 
@@ -186,13 +186,12 @@ func hashWithoutSecrets(declaration schema.Declaration) (string, error) {
 // manifests and assignments are compared.
 func findRollbackTarget(ctx context.Context, tx pgx.Tx, node string, generation int64) (rollbackTarget, error) {
 	var e rollbackTarget
-	var hasSnapshot bool
 	err := tx.QueryRow(ctx, `
 WITH latest AS (SELECT wanted FROM mesh.declarations WHERE node = $1 ORDER BY epoch DESC, generation DESC LIMIT 1)
-SELECT d.generation, d.pushed_at, d.pushed_by, coalesce(d.body->'modules', '{}'), coalesce(d.assignments, '[]'), d.assignments IS NOT NULL
+SELECT d.generation, d.pushed_at, d.pushed_by, coalesce(d.body->'modules', '{}'), d.assignments
 FROM mesh.declarations d, latest
 WHERE node = $1 AND CASE WHEN $2 > 0 THEN generation = $2 ELSE d.wanted <> latest.wanted AND outcome = 'applied' AND assignments IS NOT NULL END
-ORDER BY epoch DESC, generation DESC LIMIT 1`, node, generation).Scan(&e.generation, &e.pushedAt, &e.pushedBy, &e.modules, &e.assignments, &hasSnapshot)
+ORDER BY epoch DESC, generation DESC LIMIT 1`, node, generation).Scan(&e.generation, &e.pushedAt, &e.pushedBy, &e.modules, &e.assignments)
 	history := "mesh node history " + node
 	switch {
 	case errors.Is(err, pgx.ErrNoRows) && generation > 0:
@@ -204,7 +203,7 @@ ORDER BY epoch DESC, generation DESC LIMIT 1`, node, generation).Scan(&e.generat
 		return e, &api.Error{Code: api.CodeNotFound, Message: node + " has no earlier applied configuration to roll back to", Remedy: history}
 	case err != nil:
 		return e, fmt.Errorf("find the generation to roll node %s back to: %w", node, err)
-	case !hasSnapshot:
+	case e.assignments == nil:
 		return e, &api.Error{
 			Code: api.CodeNotFound, Remedy: history,
 			Message: fmt.Sprintf("generation %d of %s is too old to roll back to: its assignments were not recorded", generation, node),

@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"reflect"
 	"slices"
 
@@ -21,13 +20,9 @@ import (
 type routeContest []string
 
 func readRouteContest(ctx context.Context, q inventory.Queryer) (routeContest, error) {
-	nodes, err := store.Value[[]string](ctx, q, "list the nodes that wait for a host name", `
+	return store.Value[[]string](ctx, q, "list the nodes that wait for a host name", `
 SELECT ARRAY(SELECT node FROM mesh.node_state WHERE blocked <> '[]' AND blocked @> jsonb_build_array(jsonb_build_object('reason', $1::text))
   UNION SELECT node FROM mesh.route_handovers)`, compose.HostNameTaken)
-	if err != nil {
-		return nil, err
-	}
-	return nodes, nil
 }
 
 // composeWithHandovers composes a node again if it holds a module back for a host name that another one drops.
@@ -95,22 +90,17 @@ FROM jsonb_array_elements($2) h ON CONFLICT DO NOTHING`, node, handovers)
 
 // readRouteMoves returns the handovers whose takers have not been pushed yet.
 func readRouteMoves(ctx context.Context, q inventory.Queryer) ([]AddressMove, error) {
-	rows, err := q.Query(ctx, `
-SELECT h.holder, h.host, h.holder_path, array_agg(DISTINCT r.node), h.module, array_agg(DISTINCT h.node)
+	return store.Rows(ctx, q, scanRouteMove, "list the host names that pass to other modules", `
+SELECT h.holder, h.host, h.holder_path, array_agg(DISTINCT r.node), jsonb_build_object(h.module, array_agg(DISTINCT h.node))
 FROM mesh.route_handovers h JOIN mesh.routes r ON (r.module, r.host, r.path) = (h.holder, h.host, h.holder_path)
 WHERE NOT EXISTS (SELECT FROM mesh.routes own WHERE (own.module, own.host, own.path) = (h.module, h.host, h.path) AND own.removed_in IS NULL)
-GROUP BY 1, 2, 3, 5 ORDER BY 1, 2, 3, 5`)
-	if err != nil {
-		return nil, fmt.Errorf("list the host names that pass to other modules: %w", err)
-	}
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (move AddressMove, _ error) {
-		var taker string
-		var nodes []string
-		err := row.Scan(&move.route.Module, &move.route.Host, &move.route.Path, &move.Nodes, &taker, &nodes)
-		move.Provider = move.route.Module
-		move.Consumers = map[string][]string{taker: nodes}
-		return move, err
-	})
+GROUP BY 1, 2, 3, h.module ORDER BY 1, 2, 3, h.module`)
+}
+
+func scanRouteMove(row pgx.CollectableRow) (move AddressMove, _ error) {
+	err := row.Scan(&move.Provider, &move.route.Host, &move.route.Path, &move.Nodes, &move.Consumers)
+	move.route.Module = move.Provider
+	return move, err
 }
 
 // holdHandover holds back the taker of a route that stays on a node, and the holder if its taker is held back.

@@ -3,12 +3,12 @@ package delivery
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -91,7 +91,7 @@ const pinsSQL = `coalesce((SELECT jsonb_object_agg(a.module, jsonb_build_object(
 // queryNodeStatuses is like readNodeStatuses. Unless modules is nil, it omits the nodes that have none of them.
 // It leaves the sections in skipInventory out of each report.
 func queryNodeStatuses(ctx context.Context, q inventory.Queryer, names, modules, skipInventory []string) ([]nodeStatus, error) {
-	rows, err := q.Query(ctx, `
+	return store.Rows(ctx, q, scanNodeStatus, "read node statuses", `
 SELECT n.name, n.address, n.public_address, n.remote, n.labels, n.capabilities, `+inventory.ClonesColumn()+` AS clones,
   NOT n.capabilities @> ARRAY[$2::text] AND EXISTS (SELECT FROM mesh.assignments a WHERE a.node = n.name AND a.module = ANY(ARRAY(
     SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'provides') p WHERE p->>'name' = $3))) AS lacks_tunnel,
@@ -120,29 +120,19 @@ LEFT JOIN mesh.suspended_nodes x ON x.node = n.name LEFT JOIN mesh.cordoned_node
 WHERE ($1::text[] IS NULL OR n.name = ANY($1)) AND ($4::text[] IS NULL OR n.name IN (SELECT node FROM mesh.assignments WHERE module = ANY($4))
   OR ran.body->'modules' ?| $4 OR r.applied <> s.pushed AND (t.modules ?| $4 OR r.body->'inventory'->'releases' ?| $4))
 ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork, modules, skipInventory)
-	if err != nil {
-		return nil, fmt.Errorf("read node statuses: %w", err)
-	}
-	all, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (nodeStatus, error) {
-		r, err := pgx.RowToStructByName[statusRow](row)
-		r.shareEqualMaps()
-		return r.toStatus(), err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read node statuses: %w", err)
-	}
-	return all, nil
 }
 
-// shareEqualMaps fills in the lists of modules that the query leaves NULL because they equal the pushed one. They are
+// scanNodeStatus fills in the lists of modules that the query leaves NULL because they equal the pushed one. They are
 // large, and rarely all differ.
-func (r *statusRow) shareEqualMaps() {
+func scanNodeStatus(row pgx.CollectableRow) (nodeStatus, error) {
+	r, err := pgx.RowToStructByName[statusRow](row)
 	if r.Composed == nil {
 		r.Composed = r.PushedModules
 	}
 	if r.Running == nil {
 		r.Running = r.PushedModules
 	}
+	return r.toStatus(), err
 }
 
 func (r statusRow) toStatus() nodeStatus {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releasetags"
@@ -12,13 +11,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// stepDownFinder finds the modules that go to a lower release tag. The plans of all nodes share its results.
-type stepDownFinder struct {
-	mu    sync.Mutex
-	known map[[2]string]string // see [releasetags.DescribeStepDown], by the digests of both manifests
-}
-
-func (f *stepDownFinder) warnings(ctx context.Context, q inventory.Queryer, before, after *schema.Declaration) (warnings []api.PlanWarning, _ error) {
+// stepDownWarnings names the modules that go to a lower release tag.
+func (p *pushPlanner) stepDownWarnings(ctx context.Context, before, after *schema.Declaration) (warnings []api.PlanWarning, _ error) {
 	if before == nil {
 		return nil, nil
 	}
@@ -27,7 +21,13 @@ func (f *stepDownFinder) warnings(ctx context.Context, q inventory.Queryer, befo
 		if from == "" || from == to {
 			continue
 		}
-		step, err := f.describe(ctx, q, from, to)
+		step, err := p.stepDowns.get([2]string{from, to}, func() (string, error) {
+			manifests, err := inventory.Documents(ctx, p.q, []string{from, to})
+			if err != nil {
+				return "", err
+			}
+			return releasetags.DescribeStepDown(ctx, p.q, manifests[from].Source, manifests[to].Source)
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -38,26 +38,4 @@ func (f *stepDownFinder) warnings(ctx context.Context, q inventory.Queryer, befo
 		}
 	}
 	return warnings, nil
-}
-
-func (f *stepDownFinder) describe(ctx context.Context, q inventory.Queryer, from, to string) (string, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	key := [2]string{from, to}
-	if step, found := f.known[key]; found {
-		return step, nil
-	}
-	manifests, err := inventory.Documents(ctx, q, key[:])
-	if err != nil {
-		return "", err
-	}
-	step, err := releasetags.DescribeStepDown(ctx, q, manifests[from].Source, manifests[to].Source)
-	if err != nil {
-		return "", err
-	}
-	if f.known == nil {
-		f.known = map[[2]string]string{}
-	}
-	f.known[key] = step
-	return step, nil
 }

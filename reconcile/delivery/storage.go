@@ -24,7 +24,7 @@ func (p *pushPlanner) emptyStorageWarnings(ctx context.Context, last Pushed, bef
 	if err != nil {
 		return nil, err
 	}
-	volumes, err := p.reportedVolumes(ctx)
+	volumes, err := p.volumes.get(struct{}{}, func() ([]api.Volume, error) { return inventory.Volumes(ctx, p.q, api.VolumeListIn{}) })
 	if err != nil {
 		return nil, err
 	}
@@ -44,31 +44,11 @@ func (p *pushPlanner) emptyStorageWarnings(ctx context.Context, last Pushed, bef
 	return warnings, nil
 }
 
-func (p *pushPlanner) reportedVolumes(ctx context.Context) (volumes []api.Volume, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.volumes == nil {
-		p.volumes, err = inventory.Volumes(ctx, p.q, api.VolumeListIn{})
-	}
-	return p.volumes, err
-}
-
 func (p *pushPlanner) nodesThatReceivedModule(ctx context.Context, module string) ([]string, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if nodes, ok := p.pastNodes[module]; ok {
-		return nodes, nil
-	}
-	nodes, err := store.Value[[]string](ctx, p.q, "list nodes that module "+module+" was pushed to",
-		`SELECT ARRAY(SELECT DISTINCT node FROM mesh.declarations WHERE body->'modules' ? $1 ORDER BY node)`, module)
-	if err != nil {
-		return nil, err
-	}
-	if p.pastNodes == nil {
-		p.pastNodes = map[string][]string{}
-	}
-	p.pastNodes[module] = nodes
-	return nodes, nil
+	return p.pastNodes.get(module, func() ([]string, error) {
+		return store.Value[[]string](ctx, p.q, "list nodes that module "+module+" was pushed to",
+			`SELECT ARRAY(SELECT DISTINCT node FROM mesh.declarations WHERE body->'modules' ? $1 ORDER BY node)`, module)
+	})
 }
 
 // moduleStorageChange compares one module's storage on a node before and after a push.

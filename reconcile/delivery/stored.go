@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/internal/release/storedreport"
@@ -37,28 +38,27 @@ func decodeDeclaration(text []byte, into *schema.Declaration) error {
 
 // readByNode runs a query with the nodes as $1, scans each row into a Row, and decodes the rows in parallel.
 func readByNode[Row, T any](
-	ctx context.Context, q inventory.Queryer, sql string, nodes []string, decode func(Row) (node string, value T, err error),
+	ctx context.Context, q inventory.Queryer, operation, sql string, nodes []string, decode func(Row) (node string, value T, err error),
 ) (map[string]T, error) {
-	found, err := q.Query(ctx, sql, nodes)
-	if err != nil {
-		return nil, err
-	}
-	rows, err := pgx.CollectRows(found, pgx.RowToStructByPos[Row])
+	rows, err := store.Rows(ctx, q, pgx.RowToStructByPos[Row], operation, sql, nodes)
 	if err != nil {
 		return nil, err
 	}
 	names, values := make([]string, len(rows)), make([]T, len(rows))
 	err = inParallel(len(rows), func(i int) (err error) {
 		if names[i], values[i], err = decode(rows[i]); err != nil {
-			return fmt.Errorf("node %s: %w", names[i], err)
+			return fmt.Errorf("%s: node %s: %w", operation, names[i], err)
 		}
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
 	byNode := make(map[string]T, len(rows))
 	for i, name := range names {
 		byNode[name] = values[i]
 	}
-	return byNode, err
+	return byNode, nil
 }
 
 // composedState is a row of mesh.node_state: a node's latest composed declaration.
@@ -83,21 +83,11 @@ func readComposedStates(ctx context.Context, q inventory.Queryer, nodes []string
 		Node                           string
 		Document, Blocked, Assignments []byte
 	}
-	all, err := readByNode(ctx, q, sql, nodes, func(r row) (string, *composedState, error) {
+	return readByNode(ctx, q, "read composed declarations", sql, nodes, func(r row) (string, *composedState, error) {
 		c := &composedState{}
 		return r.Node, c, errors.Join(
 			decodeDeclaration(r.Document, &c.declaration), decodeStored(r.Blocked, &c.blocked), decodeStored(r.Assignments, &c.assignments))
 	})
-	if err != nil {
-		return nil, fmt.Errorf("read composed declarations: %w", err)
-	}
-	return all, nil
-}
-
-// readComposedDeclaration returns nil if the node has not been composed yet.
-func readComposedDeclaration(ctx context.Context, q inventory.Queryer, node string, lock bool) (*composedState, error) {
-	all, err := readComposedStates(ctx, q, []string{node}, lock)
-	return all[node], err
 }
 
 // ReadPushed returns what was last pushed to a node.
@@ -122,7 +112,7 @@ func ReadPushedBriefly(ctx context.Context, q inventory.Queryer, nodes []string)
 
 // readPushed is [ReadPushedToAll] with an SQL expression for the report.
 func readPushed(ctx context.Context, q inventory.Queryer, nodes []string, reportSQL string) (map[string]Pushed, error) {
-	all, err := readByNode(ctx, q, `
+	return readByNode(ctx, q, "read the last pushed declarations", `
 SELECT n.name, d.body, coalesce(d.assignments, '[]'), `+reportSQL+`,
   coalesce(CASE WHEN s.pushed > 0 THEN s.pushed_hash = ''
     ELSE (r.seen > 0 AND r.epoch < (SELECT max(epoch) FROM mesh.restores)) OR r.body->'inventory' ? '`+recovery.InventoryKey+`' END, false),
@@ -131,10 +121,6 @@ FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.
 LEFT JOIN LATERAL (SELECT body, assignments FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d ON true
 LEFT JOIN mesh.suspended_nodes x ON x.node = n.name
 WHERE n.name = ANY($1)`, nodes, pushedRow.decode)
-	if err != nil {
-		return nil, fmt.Errorf("read the last pushed declarations: %w", err)
-	}
-	return all, nil
 }
 
 type pushedRow struct {

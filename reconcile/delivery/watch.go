@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -59,24 +60,13 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 
 // PauseUntilApplied returns after limit, or as soon as every node has applied its generation.
 func PauseUntilApplied(ctx context.Context, q inventory.Queryer, generations map[string]int64, limit time.Duration) {
-	nodes, wanted := splitGenerations(generations)
 	for end := time.Now().Add(limit); backoff.Sleep(ctx, min(time.Until(end), watchCheckInterval)) && time.Now().Before(end); {
-		var pending bool
-		err := q.QueryRow(context.WithoutCancel(ctx), `
-SELECT EXISTS (SELECT FROM unnest($1::text[], $2::bigint[]) w (node, generation) JOIN mesh.reports USING (node) WHERE applied < generation)`,
-			nodes, wanted).Scan(&pending)
+		pending, err := store.Value[bool](context.WithoutCancel(ctx), q, "check for unapplied pushes", `
+SELECT EXISTS (SELECT FROM jsonb_each($1) w (node, generation) JOIN mesh.reports USING (node) WHERE applied < generation::bigint)`, generations)
 		if err != nil || !pending { // the next read reports the error
 			return
 		}
 	}
-}
-
-// splitGenerations returns the keys and values of byNode as two SQL parameters.
-func splitGenerations(byNode map[string]int64) (nodes []string, generations []int64) {
-	for node, generation := range byNode {
-		nodes, generations = append(nodes, node), append(generations, generation)
-	}
-	return nodes, generations
 }
 
 // readPushStatuses returns the status of the given generation of each node, and a summary that changes with them.

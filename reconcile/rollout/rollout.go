@@ -18,6 +18,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -214,21 +215,15 @@ func lockRollout(ctx context.Context, tx pgx.Tx, id string) (api.Rollout, error)
 }
 
 func queryRollouts(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]api.Rollout, error) {
-	rows, err := tx.Query(ctx, `
+	return store.Rows(ctx, tx, scanRollout, "read rollouts", `
 SELECT id, by, state, message, soak, created, (SELECT jsonb_agg(jsonb_build_object(
   'node', n.node, 'wave', n.wave, 'hash', n.hash, 'state', n.state, 'generation', n.generation, 'since', n.since) ORDER BY n.wave, n.node)
   FROM mesh.rollout_nodes n WHERE n.rollout = r.id) FROM mesh.rollouts r `+where, args...)
-	if err != nil {
-		return nil, fmt.Errorf("read rollouts: %w", err)
-	}
-	rollouts, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (r api.Rollout, err error) {
-		var soak time.Duration
-		err = row.Scan(&r.ID, &r.By, &r.State, &r.Message, &soak, &r.Created, &r.Nodes)
-		r.Soak = int(soak.Seconds())
-		return r, err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read rollouts: %w", err)
-	}
-	return rollouts, nil
+}
+
+func scanRollout(row pgx.CollectableRow) (r api.Rollout, _ error) {
+	var soak time.Duration
+	err := row.Scan(&r.ID, &r.By, &r.State, &r.Message, &soak, &r.Created, &r.Nodes)
+	r.Soak = int(soak.Seconds())
+	return r, err
 }

@@ -61,14 +61,8 @@ func (d *drafter) chosenBuilds(ctx context.Context) (versions, error) {
 	case !r.KeepBuild:
 		return nil, nil
 	}
-	deployed, err := deployedVersions(ctx, d.tx, r.Module)
-	if err != nil {
-		return nil, err
-	}
-	if len(deployed) == 0 {
-		return lastVersions(ctx, d.tx, r.Module)
-	}
-	return deployed, nil
+	deployed, _, err := LastDeployed(ctx, d.tx, r.Module)
+	return deployed, err
 }
 
 func unpinCommand(a api.Assignment) string {

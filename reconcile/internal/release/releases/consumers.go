@@ -34,13 +34,9 @@ func (p *planner) findStrandedConsumers(ctx context.Context, q extension.Queryer
 	if err != nil {
 		return err
 	}
-	names, err := inventory.NodeNames(ctx, q)
-	if err != nil {
-		return err
-	}
 	consumers := map[string]bool{}
-	for _, node := range names {
-		for _, placed := range compose.Resolve(mesh, node).Modules {
+	for _, node := range mesh.Nodes {
+		for _, placed := range compose.Resolve(mesh, node.Name).Modules {
 			for provision, binding := range placed.Bindings {
 				if moved[provision] && binding.Module == p.Module && placed.Assignment.Module != p.Module {
 					consumers[placed.Assignment.Module] = true

@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -109,21 +110,10 @@ func (c *countsChange) revert(current api.ContainerCounts) api.ContainerCounts {
 	return reverted
 }
 
-// changesCounts reports whether one of the releases changes numbers of copies. A draft that waits for it would undo that.
-func changesCounts(ctx context.Context, q extension.Queryer, unfinished []api.Release) (bool, error) {
-	for _, status := range unfinished {
-		if status.Kind != api.ReleaseScale {
-			continue
-		}
-		r, err := load(ctx, q, status.ID)
-		if err != nil {
-			return false, err
-		}
-		if r.Counts != nil {
-			return true, nil
-		}
-	}
-	return false, nil
+// hasUnfinishedCounts reports whether a release is changing a module's numbers of copies. A draft that waits for it would undo that.
+func hasUnfinishedCounts(ctx context.Context, q extension.Queryer, module string) (bool, error) {
+	return store.Value[bool](ctx, q, "look for unfinished changes of the counts of "+module,
+		`SELECT EXISTS (SELECT FROM mesh.releases WHERE finished_at IS NULL AND module = $1 AND progress ? 'counts')`, module)
 }
 
 // deployedResources returns the resources of the manifest that most replicas run.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -90,26 +91,30 @@ func showAsRun(r *api.Release) {
 // Newest returns the last release of each module that has one, with only its failed steps.
 func Newest(ctx context.Context, q extension.Queryer, scope extension.Scope, modules []string) (map[string]*api.Release, error) {
 	// The steps of a failed release show which module its message is about.
-	rows, err := q.Query(ctx, `
+	found, err := store.Rows(ctx, q, pgx.RowTo[*api.Release], "read each module's last release", `
 SELECT CASE WHEN $2 OR last.status->>'state' <> 'succeeded' THEN last.status ELSE last.status - 'steps' END FROM unnest($1::text[]) name, LATERAL (
   SELECT status FROM mesh.releases WHERE module = name ORDER BY id DESC LIMIT 1) last`, modules, scope.Limited)
 	if err != nil {
-		return nil, fmt.Errorf("read each module's last release: %w", err)
+		return nil, err
 	}
-	found, err := pgx.CollectRows(rows, pgx.RowTo[*api.Release])
 	newest := make(map[string]*api.Release, len(found))
 	for _, release := range found {
 		limitRelease(scope, release)
 		failed := slices.DeleteFunc(release.Steps, func(s api.ReleaseStep) bool { return s.State != api.StepFailed })
 		release.Steps, newest[release.Module] = append([]api.ReleaseStep{}, failed...), release
 	}
-	return newest, err
+	return newest, nil
 }
 
 // listPushes returns the declarations that changed a module's manifest without a release, one per node and newest first. They come from
 // an older controller's pushes, the installer, a recovery or the rollback of a node.
 func listPushes(ctx context.Context, q extension.Queryer, module string, limit int) ([]api.Release, error) {
-	rows, err := q.Query(ctx, `
+	scan := func(row pgx.CollectableRow) (api.Release, error) {
+		r := api.Release{Module: module, Kind: api.ReleasePush, Steps: []api.ReleaseStep{}}
+		err := row.Scan(&r.Manifest, &r.Previous, &r.By, &r.Reason, &r.Created, &r.Message, &r.State)
+		return r, err
+	}
+	return store.Rows(ctx, q, scan, "list the pushes of module "+module, `
 SELECT manifest, previous, pushed_by, 'to ' || node, pushed_at, cause,
   CASE outcome WHEN 'applied' THEN 'succeeded' WHEN 'refused' THEN 'failed' WHEN '' THEN 'pushed' ELSE outcome END
 FROM (
@@ -117,12 +122,4 @@ FROM (
     coalesce(lag(body->'modules'->>$1) OVER (PARTITION BY node ORDER BY epoch, generation), '') AS previous
   FROM mesh.declarations) AS d
 WHERE release IS NULL AND manifest <> previous ORDER BY pushed_at DESC, node LIMIT $2`, module, limit)
-	if err != nil {
-		return nil, fmt.Errorf("list the pushes of module %s: %w", module, err)
-	}
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (api.Release, error) {
-		r := api.Release{Module: module, Kind: api.ReleasePush, Steps: []api.ReleaseStep{}}
-		err := row.Scan(&r.Manifest, &r.Previous, &r.By, &r.Reason, &r.Created, &r.Message, &r.State)
-		return r, err
-	})
 }

@@ -162,7 +162,7 @@ func prepareToWait(ctx context.Context, q extension.Queryer, r *release, namesTa
 	case hold != nil:
 		r.Targets, r.Requested = nil, r.Manifest // the nodes and the database are not known yet
 	default:
-		scaling, err := changesCounts(ctx, q, ahead)
+		scaling, err := hasUnfinishedCounts(ctx, q, r.Module)
 		if scaling {
 			r.Targets, r.Requested = nil, r.Manifest // the counts are not known yet
 		}

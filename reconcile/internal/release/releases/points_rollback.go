@@ -11,27 +11,18 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
 )
 
-// crossedRelease is one that a rollback of module undoes.
-type crossedRelease struct {
-	api.Release
-	module string
-}
-
-// findJob returns the first of the module's release jobs that ran.
-func (r crossedRelease) findJob() (api.ReleaseStep, bool) {
-	return r.findStep(func(s api.ReleaseStep) bool { return s.Run != "" })
-}
-
-func (r crossedRelease) findSave() (api.ReleaseStep, bool) {
-	return r.findStep(func(s api.ReleaseStep) bool { return s.Kind == api.StepSave })
-}
-
-func (r crossedRelease) findStep(matches func(api.ReleaseStep) bool) (api.ReleaseStep, bool) {
-	i := slices.IndexFunc(r.Steps, func(s api.ReleaseStep) bool { return s.Module == r.module && matches(s) })
-	if i < 0 {
-		return api.ReleaseStep{}, false
+// findJobAndSave returns the first of a module's release jobs that ran in a release, and its first restore point. Either may be zero.
+func findJobAndSave(r api.Release, module string) (job, save api.ReleaseStep) {
+	for _, s := range slices.Backward(r.Steps) {
+		switch {
+		case s.Module != module:
+		case s.Run != "":
+			job = s
+		case s.Kind == api.StepSave:
+			save = s
+		}
 	}
-	return r.Steps[i], true
+	return job, save
 }
 
 // nameCrossedPoint names the restore point from before the first release job that a rollback crosses, or else from before the
@@ -42,15 +33,15 @@ func (p *planner) nameCrossedPoint(ctx context.Context, q extension.Queryer, poi
 		return err
 	}
 	crossed := chooseCrossed(later, p.Module)
+	job, save := findJobAndSave(crossed, p.Module)
+	ranJob, saved := job.Run != "", save.Kind == api.StepSave
 	var status restorepoint.Status
-	save, saved := crossed.findSave()
 	if saved {
 		if status, err = points.Status(ctx, q, save.RestorePoint); err != nil {
 			return err
 		}
 	}
 	data := "the data from before " + crossed.Name()
-	job, ranJob := crossed.findJob()
 	if ranJob {
 		data = fmt.Sprintf("the data from before %s ran for %s", job.Job, crossed.Name())
 	}
@@ -77,14 +68,14 @@ WHERE $1 = ANY(locks) AND (status->'steps' @> '[{"kind": "job"}]' OR status->'st
 }
 
 // chooseCrossed returns the first release that ran a job, or else the first with a point. It has no steps if there is neither.
-func chooseCrossed(later []api.Release, module string) (chosen crossedRelease) {
+func chooseCrossed(later []api.Release, module string) (chosen api.Release) {
 	for _, release := range later {
-		crossed := crossedRelease{release, module}
-		if _, ranJob := crossed.findJob(); ranJob {
-			return crossed
+		job, save := findJobAndSave(release, module)
+		if job.Run != "" {
+			return release
 		}
-		if save, _ := crossed.findSave(); save.Undo != "" && chosen.Steps == nil {
-			chosen = crossed
+		if save.Undo != "" && chosen.Steps == nil {
+			chosen = release
 		}
 	}
 	return chosen

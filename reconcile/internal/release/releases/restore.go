@@ -46,9 +46,3 @@ func LastDeployed(ctx context.Context, q extension.Queryer, module string) (byNo
 	}
 	return all, all.pick(), nil
 }
-
-// AssignVersions gives a module's assignments other manifests and settings, by node. As after a rollback, the pins last
-// until the module's source changes.
-func AssignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, byNode map[string]splice.Version) error {
-	return assignVersions(ctx, c, tx, module, byNode)
-}

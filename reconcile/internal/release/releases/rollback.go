@@ -14,7 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-func assignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, earlier versions) error {
+// AssignVersions gives a module's assignments other manifests and settings, by node. The pins last until the module's source changes.
+func AssignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, earlier versions) error {
 	newest, err := inventory.Manifests(ctx, tx)
 	if err != nil {
 		return err

@@ -74,7 +74,7 @@ func (d *drafter) composeEarlierVersion(ctx context.Context) (err error) {
 	if err := secrets.RestoreConfig(ctx, d.tx, r.Module, withConfig.pick().Config.Own); err != nil {
 		return err
 	}
-	if err := assignVersions(ctx, d.ext, d.tx, r.Module, r.Rollback.Versions); err != nil {
+	if err := AssignVersions(ctx, d.ext, d.tx, r.Module, r.Rollback.Versions); err != nil {
 		return err
 	}
 	return d.composeTargets(ctx)
@@ -108,7 +108,7 @@ func (b *rollbackRequest) apply(ctx context.Context, c *extension.Context, tx pg
 	return err
 }
 
-// revertAssignments is like assignVersions, but leaves alone the settings that have changed since the versions from.
+// revertAssignments is like AssignVersions, but leaves alone the settings that have changed since the versions from.
 func revertAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, from, to versions) error {
 	assignments, err := inventory.AssignmentsTo(ctx, tx, module)
 	if err != nil {
@@ -120,7 +120,7 @@ func revertAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, mod
 		version.Settings = revertSettings(a.Settings, from.pick(a.Node).Settings, version.Settings)
 		merged[a.Node] = version
 	}
-	return assignVersions(ctx, c, tx, module, merged)
+	return AssignVersions(ctx, c, tx, module, merged)
 }
 
 func revertSettings(current, from, to map[string]string) map[string]string {

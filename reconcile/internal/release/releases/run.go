@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/delivery"
@@ -79,8 +80,8 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 	pause := min(pauseFactor*time.Since(start), maxPause)
 	if sent := status.PushedGenerations(); len(sent) > manyNodes {
 		delivery.PauseUntilApplied(ctx, run.Store, sent, pause)
-	} else if len(scanner.awaited) > manyNodes {
-		scanner.pauseUntilEnded(ctx, run.Store, pause)
+	} else if scanner.awaited > manyNodes {
+		backoff.Sleep(ctx, pause)
 	}
 	return extension.SyncAgain, nil
 }

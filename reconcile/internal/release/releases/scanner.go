@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -18,12 +17,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 )
 
-const (
-	// scanTimeout is how long a release waits for a host to accept a scan. It then decides from the host's last report.
-	// The host hands any newer data to the next container.
-	scanTimeout      = 30 * time.Second
-	scanPollInterval = 100 * time.Millisecond
-)
+// scanTimeout is how long a release waits for a host to accept a scan. It then decides from the host's last report.
+// The host hands any newer data to the next container.
+const scanTimeout = 30 * time.Second
 
 // scans are the commands that ask for the data which the release's containers have written outside their mounts.
 type scans struct {
@@ -46,7 +42,7 @@ type scanner struct {
 	unsent   map[string][]scanRequest // by node
 	owners   map[*runner]bool         // of the unsent requests
 	known    map[string]*scanOutcome  // by command
-	awaited  map[string]string        // maps a command to its requester
+	awaited  int                      // the most nodes for which a release is waiting
 }
 
 type scanRequest struct {
@@ -59,10 +55,7 @@ type scanRequest struct {
 
 func newScanner(ext *extension.Context) *scanner {
 	outcomes, _ := ext.Commands.(commandOutcomes)
-	return &scanner{
-		ext: ext, outcomes: outcomes,
-		unsent: map[string][]scanRequest{}, owners: map[*runner]bool{}, known: map[string]*scanOutcome{}, awaited: map[string]string{},
-	}
+	return &scanner{ext: ext, outcomes: outcomes, unsent: map[string][]scanRequest{}, owners: map[*runner]bool{}, known: map[string]*scanOutcome{}}
 }
 
 // add collects a release's requests. Their nodes are recorded at once, so that the release counts as scanning.
@@ -167,30 +160,4 @@ func (o *scanOutcome) resultOf(module string) nodescan.Result {
 		return nodescan.Result{Paths: paths}
 	}
 	return nodescan.Result{Failure: cmp.Or(o.Message, "it has not responded"), TimedOut: o.State == command.StateTimedOut}
-}
-
-// await notes the commands for which a release is waiting.
-func (s *scanner) await(commands map[string]string, requester string) {
-	for _, id := range commands {
-		s.awaited[id] = requester
-	}
-}
-
-// pauseUntilEnded waits for the awaited commands, but no longer than limit.
-func (s *scanner) pauseUntilEnded(ctx context.Context, q extension.Queryer, limit time.Duration) {
-	end := time.Now().Add(limit)
-	for id, requester := range s.awaited {
-		for {
-			status, err := s.outcomes.Status(ctx, q, id, requester)
-			if err != nil {
-				return // the next pass reports it
-			}
-			if status.Ended {
-				break
-			}
-			if time.Now().After(end) || !backoff.Sleep(ctx, scanPollInterval) {
-				return
-			}
-		}
-	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 )
@@ -188,4 +189,24 @@ func noteSent(ctx context.Context, changes []change, sent map[string]delivery.Pu
 		}
 	}
 	return nil
+}
+
+// findRoutePartners lets the releases that own the changes take host names from their partners, or back from them.
+func findRoutePartners(declarations [][]change) hostnames.Partners {
+	partners := hostnames.Partners{}
+	for _, c := range slices.Concat(declarations...) {
+		r := c.owner
+		if len(r.Part.Partners) == 0 || r.siblings == nil || partners[r.Module] != nil {
+			continue
+		}
+		partners[r.Module] = map[string][]string{}
+		for _, module := range r.Part.Partners {
+			nodes := []string{}
+			if other := r.siblings.unfinished(module); other != nil {
+				nodes = slices.DeleteFunc(sortedKeys(other.Targets), func(node string) bool { return !other.Targets[node].changes(module) })
+			}
+			partners[r.Module][module] = nodes
+		}
+	}
+	return partners
 }

@@ -158,11 +158,8 @@ func (r *release) storedProgress() *storedProgress {
 
 // loadUnfinished returns the unfinished releases that match an SQL condition, oldest first.
 func loadUnfinished(ctx context.Context, q extension.Queryer, condition string, arg any) ([]*release, error) {
-	rows, err := q.Query(ctx, `SELECT `+releaseColumns+` FROM mesh.releases WHERE finished_at IS NULL AND `+condition+` ORDER BY id`, arg)
-	if err != nil {
-		return nil, fmt.Errorf("read unfinished releases: %w", err)
-	}
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (*release, error) { return scanRelease(row) })
+	return store.Rows(ctx, q, func(row pgx.CollectableRow) (*release, error) { return scanRelease(row) }, "read unfinished releases",
+		`SELECT `+releaseColumns+` FROM mesh.releases WHERE finished_at IS NULL AND `+condition+` ORDER BY id`, arg)
 }
 
 func loadStatus(ctx context.Context, q extension.Queryer, id int64) (status api.Release, err error) {

@@ -2,9 +2,8 @@ package releases
 
 import (
 	"context"
-	"fmt"
-	"slices"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
@@ -46,10 +45,6 @@ func (s *service) ReadUnfinished(ctx context.Context, q inventory.Queryer) (deli
 
 // UnfinishedModules returns the sorted names of the modules that have a queued or running release.
 func UnfinishedModules(ctx context.Context, q inventory.Queryer) (modules []string, _ error) {
-	err := q.QueryRow(ctx, `SELECT array_agg(DISTINCT module) FROM mesh.releases WHERE finished_at IS NULL AND module <> ''`).Scan(&modules)
-	if err != nil {
-		return nil, fmt.Errorf("list the modules with unfinished releases: %w", err)
-	}
-	slices.Sort(modules)
-	return modules, nil
+	return store.Value[[]string](ctx, q, "list the modules with unfinished releases",
+		`SELECT array_agg(DISTINCT module COLLATE "C" ORDER BY module COLLATE "C") FROM mesh.releases WHERE finished_at IS NULL AND module <> ''`)
 }

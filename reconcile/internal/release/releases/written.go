@@ -156,7 +156,7 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 			return false, err
 		}
 		if !scan.Ended && (scan.State == command.StateAccepted || r.now.Before(r.Scans.Deadline)) && !slices.Contains(r.unreachable, node) {
-			r.scanner.await(r.Scans.Commands, r.By)
+			r.scanner.awaited = max(r.scanner.awaited, len(r.Scans.Commands))
 			return true, nil
 		}
 		result := scan.resultOf(r.Module)
