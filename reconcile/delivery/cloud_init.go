@@ -1,16 +1,13 @@
 package delivery
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -69,26 +66,4 @@ func (p Pushed) CloudInitWarnings(module string) (warnings []string) {
 func decodeVMsWithoutAgent(section json.RawMessage) (resources []string) {
 	_ = json.Unmarshal(section, &resources) // most reports have no such section
 	return resources
-}
-
-// warnAboutMissingAgents adds the only cause of an unknown result that the plan of a push cannot predict.
-func warnAboutMissingAgents(ctx context.Context, q inventory.Queryer, pushes []api.NodePush) error {
-	var applied []string
-	for _, push := range pushes {
-		if push.State == api.NodeApplied {
-			applied = append(applied, push.Node)
-		}
-	}
-	sections, err := store.Value[map[string]json.RawMessage](ctx, q, "list the VMs without an agent", `
-SELECT coalesce(jsonb_object_agg(node, body->'inventory'->$2::text), '{}') FROM mesh.reports
-WHERE node IN (SELECT unnest($1::text[])) AND body->'inventory' ? $2::text`, applied, vm.InventoryNoAgent)
-	if err != nil {
-		return err
-	}
-	for i, push := range pushes {
-		for _, resource := range decodeVMsWithoutAgent(sections[push.Node]) {
-			pushes[i].Warnings = append(pushes[i].Warnings, unknownCloudInit(resource, push.Node, causeNoAgent))
-		}
-	}
-	return nil
 }

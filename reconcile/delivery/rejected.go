@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -31,11 +30,11 @@ func Reject(ctx context.Context, tx pgx.Tx, module, cause string, targets []spli
 		if version := target.Version(module); !deployed(version) {
 			digest = version.Digest()
 		}
-		_, err := tx.Exec(ctx, `
+		err := work.QueueExec(ctx, tx, "record the failed release of module "+module, `
 INSERT INTO mesh.rejected_versions (module, node, version, content, cause) SELECT $1, name, $3, $4, $5 FROM mesh.nodes WHERE name = $2`,
 			module, target.Node, digest, target.Content(module), cause)
 		if err != nil {
-			return fmt.Errorf("record the failed release of module %s: %w", module, err)
+			return err
 		}
 	}
 	return nil

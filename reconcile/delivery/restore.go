@@ -86,9 +86,6 @@ func runningAfterRestore(pushed *schema.Declaration, report schema.Report) *sche
 // and may be running a declaration that is newer than the backup. Nodes that have never received a push are
 // skipped.
 func markNodesBehind(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.node_state SET pushed_hash = '' WHERE pushed > 0`)
-	if err != nil {
-		return fmt.Errorf("mark nodes as needing a push after the restore: %w", err)
-	}
-	return store.Exec(ctx, tx, "drop the pushes that were waiting at the backup", `DELETE FROM mesh.deferred_pushes`)
+	return store.Exec(ctx, tx, "drop the waiting pushes, and mark nodes as needing a push after the restore",
+		`WITH dropped AS (DELETE FROM mesh.deferred_pushes) UPDATE mesh.node_state SET pushed_hash = '' WHERE pushed > 0`)
 }

@@ -93,8 +93,7 @@ func readPushStatuses(ctx context.Context, c *extension.Context, generations map
 		out.Nodes, out.Done = append(out.Nodes, push), out.Done && done
 	}
 	if out.Done {
-		err = errors.Join(warnAboutIgnoredSections(ctx, c.Store, out.Nodes), warnAboutWrittenPoints(ctx, c.Store, out.Nodes),
-			warnAboutMissingAgents(ctx, c.Store, out.Nodes))
+		err = addResultWarnings(ctx, c.Store, out.Nodes)
 	}
 	return out, states.String(), err
 }

@@ -77,12 +77,14 @@ func recordProgress(ctx context.Context, tx pgx.Tx, id string, push api.Release)
 			continue
 		}
 		state := api.NodePushed
+		var since *time.Time
 		if !step.Applied.IsZero() {
 			state = api.NodeApplied
+			since = &step.Applied
 		}
 		batch.Queue(`
 UPDATE mesh.rollout_nodes SET state = $3, generation = $4, release = $5, since = CASE state WHEN $3 THEN since ELSE coalesce($6, mesh.mesh_now()) END
-WHERE rollout = $1 AND node = $2 AND (state, generation, release) <> ($3, $4, $5)`, id, step.Node, state, step.Generation, push.ID, nullIfZero(step.Applied))
+WHERE rollout = $1 AND node = $2 AND (state, generation, release) <> ($3, $4, $5)`, id, step.Node, state, step.Generation, push.ID, since)
 	}
 	if push.Done() {
 		batch.Queue(`UPDATE mesh.rollouts SET push = 0 WHERE id = $1 AND push <> 0`, id)
@@ -91,13 +93,6 @@ WHERE rollout = $1 AND node = $2 AND (state, generation, release) <> ($3, $4, $5
 		return fmt.Errorf("record the progress of rollout %s: %w", id, err)
 	}
 	return nil
-}
-
-func nullIfZero(t time.Time) *time.Time {
-	if t.IsZero() {
-		return nil
-	}
-	return &t
 }
 
 // continueRollout starts a push to the nodes that have not applied the rollout, or ends it if there are none. If the last push has

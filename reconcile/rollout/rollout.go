@@ -65,27 +65,23 @@ func Extension() extension.Extension {
 		}},
 		CommandKinds: []command.Kind{command.Upgrade},
 		Catalog:      extension.Catalog{Actions: []string{api.RolloutList.Action, api.RolloutStart.Action}},
-		SelfCheck: func(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
-			err = c.Transact(ctx, func(tx pgx.Tx) error {
-				paused, err := queryRollouts(ctx, tx, `WHERE state = 'paused' ORDER BY created`)
-				if err != nil {
-					return err
-				}
-				for _, r := range paused {
-					findings = append(findings, api.Finding{
-						Check: "rollout.paused", Event: "rollout.paused", Severity: extension.SeverityWarning,
-						Message: "rollout " + r.ID + " is paused: " + r.Message, Fix: "mesh rollout resume " + r.ID,
-					})
-				}
-				return nil
-			})
-			return findings, err
-		},
+		SelfCheck:    findPausedRollouts,
 	}
 }
 
-func rolloutEventSubject(id string) extension.Resource {
-	return extension.Resource{Type: "rollout", ID: id}
+func findPausedRollouts(ctx context.Context, c *extension.Context) (findings []api.Finding, _ error) {
+	paused, err := queryRollouts(ctx, c.Store, `WHERE state = 'paused' ORDER BY created`)
+	for _, r := range paused {
+		findings = append(findings, api.Finding{
+			Check: "rollout.paused", Event: "rollout.paused", Severity: extension.SeverityWarning,
+			Message: "rollout " + r.ID + " is paused: " + r.Message, Fix: "mesh rollout resume " + r.ID,
+		})
+	}
+	return findings, err
+}
+
+func publishEvent(ctx context.Context, c *extension.Context, tx pgx.Tx, id, event string, data map[string]string) error {
+	return c.Events.Publish(ctx, tx, extension.Event{Type: "rollout." + event, Subject: extension.Resource{Type: "rollout", ID: id}, Data: data})
 }
 
 func startRollout(ctx context.Context, c *extension.MethodContext, in api.RolloutStartIn) (api.Rollout, error) {
@@ -119,20 +115,14 @@ WHERE n.node = ANY($1) AND n.state <> 'applied' AND r.state IN ('running', 'paus
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("create rollout: %w", err)
 	}
-	hashes := make([]string, len(names))
-	for i, name := range names {
-		hashes[i] = in.Plans[name]
-	}
 	_, err = c.Tx.Exec(ctx, `
 INSERT INTO mesh.rollout_nodes (rollout, node, wave, hash, state)
-SELECT $1, n.node, (n.place - 1) / $4 + 1, n.hash, $5 FROM unnest($2::text[], $3::text[]) WITH ORDINALITY AS n (node, hash, place)`,
-		id, names, hashes, size, api.RolloutWaiting)
+SELECT $1, n.node, (n.place - 1) / $4 + 1, $3::jsonb->>n.node, $5 FROM unnest($2::text[]) WITH ORDINALITY AS n (node, place)`,
+		id, names, in.Plans, size, api.RolloutWaiting)
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("add nodes to the new rollout: %w", err)
 	}
-	if err := c.Events.Publish(ctx, c.Tx, extension.Event{
-		Type: "rollout.started", Subject: rolloutEventSubject(id), Data: map[string]string{"by": c.Caller.Name},
-	}); err != nil {
+	if err := publishEvent(ctx, c.Context, c.Tx, id, "started", map[string]string{"by": c.Caller.Name}); err != nil {
 		return api.Rollout{}, err
 	}
 	if err := continueRollout(ctx, c.Context, c.Tx, id, false); err != nil {
@@ -196,7 +186,7 @@ func setRolloutState(ctx context.Context, c *extension.Context, tx pgx.Tx, id, s
 	if state == api.RolloutRunning {
 		event = "resumed"
 	}
-	return c.Events.Publish(ctx, tx, extension.Event{Type: "rollout." + event, Subject: rolloutEventSubject(id), Data: map[string]string{"message": message}})
+	return publishEvent(ctx, c, tx, id, event, map[string]string{"message": message})
 }
 
 // lockRollout reads a rollout and locks it until the transaction ends.
@@ -214,8 +204,8 @@ func lockRollout(ctx context.Context, tx pgx.Tx, id string) (api.Rollout, error)
 	return found[0], nil
 }
 
-func queryRollouts(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]api.Rollout, error) {
-	return store.Rows(ctx, tx, scanRollout, "read rollouts", `
+func queryRollouts(ctx context.Context, q extension.Queryer, where string, args ...any) ([]api.Rollout, error) {
+	return store.Rows(ctx, q, scanRollout, "read rollouts", `
 SELECT id, by, state, message, soak, created, (SELECT jsonb_agg(jsonb_build_object(
   'node', n.node, 'wave', n.wave, 'hash', n.hash, 'state', n.state, 'generation', n.generation, 'since', n.since) ORDER BY n.wave, n.node)
   FROM mesh.rollout_nodes n WHERE n.rollout = r.id) FROM mesh.rollouts r `+where, args...)

@@ -3,7 +3,6 @@ package releases
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -90,7 +89,7 @@ func (s *service) authorizeNodes(ctx context.Context, c *extension.MethodContext
 	if !c.Scope.Limited {
 		return "", nil
 	}
-	err = s.withDraft(ctx, c, in, func(tx pgx.Tx, d drafted) error {
+	err = s.withDryRun(ctx, c, in, func(tx pgx.Tx, d drafted) error {
 		hash = d.hash()
 		for _, node := range slices.DeleteFunc(d.changedNodes(), c.Scope.Node) {
 			reason, err := d.whyNodeIsNeeded(ctx, tx, c.Scope, node)
@@ -105,12 +104,9 @@ func (s *service) authorizeNodes(ctx context.Context, c *extension.MethodContext
 				}
 			}
 		}
-		return errDryRun
+		return nil
 	})
-	if errors.Is(err, errDryRun) {
-		return hash, nil
-	}
-	return "", err
+	return hash, err
 }
 
 // changedNodes returns the module's nodes before and after the release, and those that get a new dependency.

@@ -11,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
@@ -136,19 +135,13 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 		return nil, nil
 	}
 	next := p.Targets[node].state()
-	leavesVolume, warnings, err := p.checkVolumes(ctx, q, node)
+	leavesData, err := p.checkVolumes(ctx, q, node)
 	if err != nil {
 		return nil, err
 	}
-	if leavesVolume = cmp.Or(leavesVolume, p.checkKeptBeforeJobs(node)); leavesVolume == nil {
-		if leavesVolume, err = p.checkKeptVolumes(ctx, q, node); err != nil {
-			return nil, err
-		}
+	if leavesData = cmp.Or(leavesData, p.checkKeptBeforeJobs(node)); leavesData != nil {
+		return leavesData, nil
 	}
-	if leavesVolume != nil {
-		return leavesVolume, nil
-	}
-	p.Warnings = distinct(append(p.Warnings, warnings...))
 	if p.Kind == api.ReleaseDeploy && !p.Retry {
 		return p.findRejection(node), nil
 	}
@@ -169,13 +162,6 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 		Module: p.Module, Reason: databasePending, Remedy: hint.Apply(p.Module),
 		Message: "a new replica would use the database " + database + ", which the running ones do not use yet",
 	}, nil
-}
-
-func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node string) (_ *api.Blocked, warnings []string, _ error) {
-	if !reportsVolume(p.last[node].Report, p.Module) { // saves a query for each replica
-		return nil, nil, nil
-	}
-	return delivery.CheckVolumes(ctx, q, p.last[node], p.Module, p.Targets[node].state().Modules[p.Module])
 }
 
 func (p *planner) findRejection(node string) *api.Blocked {

@@ -37,7 +37,7 @@ func (r *runner) judgeErrors(s *step, report schema.Report, soakEnded bool) {
 	if !isWorse || rate.Generation < s.Generation {
 		return
 	}
-	hasData := slices.ContainsFunc(r.Targets[s.Node].state().ResourcesOf(s.Module), writesData) || reportsVolume(report, s.Module)
+	hasData := slices.ContainsFunc(r.Targets[s.Node].state().ResourcesOf(s.Module), writesData) || len(reportedVolumes(report, s.Module)) > 0
 	if hasData && !rate.Seen.MostFail() {
 		r.addCaveat(s.Node, "on "+s.Node+", "+rate.DescribeVerdict()+"; it was not rolled back, because it may have converted its data")
 		return

@@ -47,14 +47,3 @@ func readMeshFacts(ctx context.Context, q extension.Queryer, targets []string) (
 	}
 	return f, nil
 }
-
-// targetsOf returns the sorted nodes that any of the releases affects.
-func targetsOf(all ...*release) []string {
-	names := map[string]bool{}
-	for _, r := range all {
-		for node := range r.Targets {
-			names[node] = true
-		}
-	}
-	return sortedKeys(names)
-}

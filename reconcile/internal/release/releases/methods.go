@@ -24,9 +24,6 @@ const (
 	maxBackupSeconds  = 24 * 60 * 60
 )
 
-// errDryRun aborts a transaction that was run only to compute a plan.
-var errDryRun = errors.New("dry run")
-
 func (s *service) apiMethods(ext *extension.Context) []extension.Method {
 	s.ext = ext
 	request := extension.Options{
@@ -76,7 +73,7 @@ func (s *service) preview(ctx context.Context, c *extension.MethodContext, in ap
 	if err := authorizePlacement(ctx, c, api.PlacementExplain.Action, in.Place); err != nil {
 		return plan, err
 	}
-	err = s.withDraft(ctx, c, in, func(tx pgx.Tx, d drafted) (err error) {
+	err = s.withDryRun(ctx, c, in, func(tx pgx.Tx, d drafted) (err error) {
 		if len(d.blocked) == 0 {
 			if err := d.planPoints(ctx, tx, s.points); err != nil {
 				return err
@@ -88,11 +85,8 @@ func (s *service) preview(ctx context.Context, c *extension.MethodContext, in ap
 			plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: in.Module, Message: warning})
 		}
 		limitPlan(c.Scope, &plan)
-		return cmp.Or(err, errDryRun)
+		return err
 	})
-	if errors.Is(err, errDryRun) {
-		err = nil
-	}
 	return plan, err
 }
 
@@ -194,6 +188,16 @@ func (s *service) withDraft(ctx context.Context, c *extension.MethodContext, in 
 			return fn(tx, d)
 		})
 	})
+}
+
+// withDryRun is like withDraft, but rolls the transaction back.
+func (s *service) withDryRun(ctx context.Context, c *extension.MethodContext, in api.ReleaseIn, fn func(pgx.Tx, drafted) error) error {
+	rollBack := errors.New("dry run")
+	err := s.withDraft(ctx, c, in, func(tx pgx.Tx, d drafted) error { return cmp.Or(fn(tx, d), rollBack) })
+	if errors.Is(err, rollBack) {
+		return nil
+	}
+	return err
 }
 
 // awaitSections waits for pending placements and compositions, then collects the sections that drafting needs.

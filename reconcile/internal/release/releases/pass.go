@@ -8,8 +8,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
-	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
@@ -29,12 +27,11 @@ type pass struct {
 	facts             *meshFacts        // set while a push has releases to plan
 	usedByJobs        map[provider]bool // read on demand; see [readProvidersOfJobs]
 	unreachable, lost []string
-	outdated          map[string]bool // see [runner.outdateNodes]
-	unlocked          []string        // the modules of the releases that have ended
+	unlocked          []string // the modules of the releases that have ended
 }
 
 func (s *service) newPass(ctx context.Context, tx pgx.Tx) (p *pass, err error) {
-	p = &pass{service: s, tx: tx, now: s.ext.Clock.Now(), cache: newNodeCache(), outdated: map[string]bool{}}
+	p = &pass{service: s, tx: tx, now: s.ext.Clock.Now(), cache: newNodeCache()}
 	p.scanner = newScanner(s.ext)
 	if p.unreachable, err = nodes.Unreachable(ctx, tx); err != nil {
 		return nil, err
@@ -112,24 +109,10 @@ func (p *pass) store(ctx context.Context, runners ...*runner) error {
 			return err
 		}
 	}
-	if len(p.unlocked) > 0 {
-		if err := wake(ctx, p.ext, p.tx, `locks && $1`, p.unlocked); err != nil {
-			return err
-		}
-	}
-	return p.composeHeldBack(ctx)
-}
-
-// composeHeldBack composes the outdated nodes that hold a module back.
-func (p *pass) composeHeldBack(ctx context.Context) error {
-	if len(p.outdated) == 0 {
+	if len(p.unlocked) == 0 {
 		return nil
 	}
-	names, err := delivery.NodesWithBlockedModules(ctx, p.tx, sortedKeys(p.outdated))
-	if err != nil {
-		return err
-	}
-	return p.ext.Work.EnqueueMany(ctx, p.tx, extension.ComposeKind, names)
+	return wake(ctx, p.ext, p.tx, `locks && $1`, p.unlocked)
 }
 
 // attempt runs fn in a savepoint. It returns an [api.Error] as a failure, because trying again would not help.

@@ -35,7 +35,7 @@ type replica struct{ Module, Node string }
 
 // newPlanner reads everything that planning needs, including the facts if they are nil. It drops the targets of nodes that have left the mesh.
 func newPlanner(ctx context.Context, q extension.Queryer, r *release, cache *nodeCache, facts *meshFacts) (p *planner, err error) {
-	targets := targetsOf(r)
+	targets := sortedKeys(r.Targets)
 	if facts == nil {
 		if facts, err = readMeshFacts(ctx, q, targets); err != nil {
 			return nil, err

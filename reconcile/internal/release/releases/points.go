@@ -129,8 +129,9 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 	deploy.Manifest = documents[next]
 	deploy.Required = p.requiresPoint() || deploy.Manifest.RestorePoints == schema.RestorePointsRequired
 	deploy.NewBuild = slices.ContainsFunc(previous, func(digest string) bool { return digest != "" && digest != next })
+	// Base images count, because a Dockerfile may only add a plugin to an application that migrates its data.
 	deploy.NewImage = slices.ContainsFunc(previous, func(digest string) bool {
-		return digest != "" && hasNewOutsideImage(documents[digest], deploy.Manifest)
+		return digest != "" && len(compareImages(documents[digest], deploy.Manifest)) > 0
 	})
 	first = slices.IndexFunc(p.steps, func(s step) bool {
 		return s.Module == module && (s.Kind == api.StepJob || s.Kind == api.StepReplica)
@@ -142,22 +143,14 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 func (p *planner) mayHaveData(module, node string) bool {
 	t := p.Targets[node]
 	hasLogin := slices.ContainsFunc(t.Providers[module], func(used provider) bool { return used.Grants })
-	hasFiles := func(r schema.Resource) bool {
-		return r.Type == schema.TypeDirectory || slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly && !m.Disposable })
-	}
-	return hasLogin || slices.ContainsFunc(t.state().ResourcesOf(module), hasFiles) || reportsVolume(p.last[node].Report, module)
+	hasFiles := func(r schema.Resource) bool { return r.Type == schema.TypeDirectory || writesData(r) }
+	return hasLogin || slices.ContainsFunc(t.state().ResourcesOf(module), hasFiles) || len(reportedVolumes(p.last[node].Report, module)) > 0
 }
 
-// reportsVolume finds the volumes for an image's VOLUME, which no manifest lists.
-func reportsVolume(report schema.Report, module string) bool {
-	var volumes []schema.Volume
+// reportedVolumes includes the volumes for an image's VOLUME, which no manifest lists.
+func reportedVolumes(report schema.Report, module string) (volumes []schema.Volume) {
 	_ = json.Unmarshal(report.Inventory[schema.InventoryVolumes], &volumes) // a node may report none
-	return slices.ContainsFunc(volumes, func(v schema.Volume) bool { return v.Module == module })
-}
-
-// hasNewOutsideImage includes base images, because a Dockerfile may only add a plugin to an application that migrates its data.
-func hasNewOutsideImage(before, after schema.Manifest) bool {
-	return len(compareImages(before, after)) > 0
+	return slices.DeleteFunc(volumes, func(v schema.Volume) bool { return v.Module != module })
 }
 
 // advancePoint starts or checks a restore point. The plan has promised it, so the release waits for it, and fails without it.

@@ -2,6 +2,7 @@ package releases
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -190,20 +191,19 @@ func (r *release) milestone() milestone {
 // preload reads in a few queries what the releases would each read for themselves.
 func (p *pushRunner) preload(ctx context.Context) (err error) {
 	own := p.own
-	var queued []*release
-	var awaited []string
+	var unplanned, awaited []string
 	var late bool
 	for _, r := range p.parts {
 		if r.State == api.ReleaseQueued {
-			queued = append(queued, r.release)
+			unplanned = slices.AppendSeq(unplanned, maps.Keys(r.Targets))
 		}
 		for _, s := range r.currentSteps() {
 			awaited = append(awaited, s.Node)
 			late = late || s.Late
 		}
 	}
-	if len(queued) > 0 {
-		if own.facts, err = readMeshFacts(ctx, own.tx, targetsOf(queued...)); err != nil {
+	if len(unplanned) > 0 {
+		if own.facts, err = readMeshFacts(ctx, own.tx, distinct(unplanned)); err != nil {
 			return err
 		}
 	}

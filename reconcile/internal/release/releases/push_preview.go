@@ -93,13 +93,12 @@ func (p *planner) warnOfWrittenFiles(ctx context.Context, q extension.Queryer) e
 	if err != nil {
 		return err
 	}
-	found := slices.DeleteFunc(known.Written, func(file api.WrittenPath) bool {
-		if !p.Targets[file.Node].changes(p.Module) {
-			return true
+	var found []api.WrittenPath
+	for _, node := range sortedKeys(p.Targets) {
+		if p.Targets[node].changes(p.Module) {
+			found = append(found, reportedData(known, node, p.replacedContainers(node))...)
 		}
-		covered, replaced := p.replacedContainers(file.Node)[file.Resource]
-		return !replaced || written.Covers(covered, file.Path)
-	})
+	}
 	found, err = p.undecidedData(ctx, q, known, found)
 	if err != nil {
 		return err

@@ -374,15 +374,15 @@ func (r *runner) finish(ctx context.Context) error {
 }
 
 // outdateNodes has the release's nodes composed again, because a module that is held back is composed from the last pushed
-// declaration. A push collects the nodes of all its releases.
-func (r *runner) outdateNodes(ctx context.Context) error {
-	if !r.isPart() {
-		return r.ext.Work.EnqueueMany(ctx, r.tx, extension.ComposeKind, sortedKeys(r.Targets))
+// declaration. A push has changed no assignment, so only such nodes need that.
+func (r *runner) outdateNodes(ctx context.Context) (err error) {
+	names := sortedKeys(r.Targets)
+	if r.isPart() {
+		if names, err = delivery.NodesWithBlockedModules(ctx, r.tx, names); err != nil {
+			return err
+		}
 	}
-	for node := range r.Targets {
-		r.outdated[node] = true
-	}
-	return nil
+	return r.ext.Work.EnqueueMany(ctx, r.tx, extension.ComposeKind, names)
 }
 
 func (r *release) findStep(kind, state string) *step {

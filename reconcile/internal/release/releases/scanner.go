@@ -23,8 +23,8 @@ const scanTimeout = 30 * time.Second
 
 // scans are the commands that ask for the data which the release's containers have written outside their mounts.
 type scans struct {
-	Commands map[string]string `json:"commands,omitempty"` // by node; the releases of a push share them
-	Deadline time.Time         `json:"deadline,omitzero"`
+	Commands map[string]string `json:"commands,omitempty"` // by node, and "" until sent; the releases of a push share them
+	Deadline time.Time         `json:"deadline,omitzero"`  // zero until they are sent
 	Done     bool              `json:"done,omitempty"`
 	// Reported has the [written.ScanIn.Containers] of the nodes that have reported data.
 	Reported map[string]map[string][]string `json:"reported,omitempty"`
@@ -40,45 +40,20 @@ type scanner struct {
 	ext      *extension.Context
 	outcomes commandOutcomes          // nil if a plugin has replaced the command queue
 	unsent   map[string][]scanRequest // by node
-	owners   map[*runner]bool         // of the unsent requests
 	known    map[string]*scanOutcome  // by command
 	awaited  int                      // the most nodes for which a release is waiting
 }
 
 type scanRequest struct {
-	owner           *runner
-	node            string
-	in              written.ScanIn
-	canShare        bool // the host accepts [nodescan.Kind]
-	hasReportedData bool
+	owner    *runner
+	in       written.ScanIn
+	canShare bool // the host accepts [nodescan.Kind]
 }
 
 func newScanner(ext *extension.Context) *scanner {
 	outcomes, _ := ext.Commands.(commandOutcomes)
-	return &scanner{ext: ext, outcomes: outcomes, unsent: map[string][]scanRequest{}, owners: map[*runner]bool{}, known: map[string]*scanOutcome{}}
+	return &scanner{ext: ext, outcomes: outcomes, unsent: map[string][]scanRequest{}, known: map[string]*scanOutcome{}}
 }
-
-// add collects a release's requests. Their nodes are recorded at once, so that the release counts as scanning.
-func (s *scanner) add(requests []scanRequest) {
-	for _, request := range requests {
-		scans := &request.owner.Scans
-		if !s.owners[request.owner] {
-			s.owners[request.owner] = true
-			scans.Commands = map[string]string{}
-			scans.Reported = map[string]map[string][]string{}
-		}
-		if _, added := scans.Commands[request.node]; added {
-			continue
-		}
-		scans.Commands[request.node] = ""
-		if request.hasReportedData {
-			scans.Reported[request.node] = request.in.Containers
-		}
-		s.unsent[request.node] = append(s.unsent[request.node], request)
-	}
-}
-
-func (s *scanner) isUnsent(r *runner) bool { return s.owners[r] }
 
 // send enqueues the commands for all collected requests.
 func (s *scanner) send(ctx context.Context, tx pgx.Tx) error {
@@ -89,24 +64,23 @@ func (s *scanner) send(ctx context.Context, tx pgx.Tx) error {
 			size = len(requests)
 		}
 		for shared := range slices.Chunk(requests, size) {
-			if err := s.enqueue(ctx, tx, shared); err != nil {
+			if err := s.enqueue(ctx, tx, node, shared); err != nil {
 				return err
 			}
 		}
 	}
 	clear(s.unsent)
-	clear(s.owners)
 	return nil
 }
 
-func (s *scanner) enqueue(ctx context.Context, tx pgx.Tx, requests []scanRequest) error {
+func (s *scanner) enqueue(ctx context.Context, tx pgx.Tx, node string, requests []scanRequest) error {
 	first := requests[0]
 	woken := first.owner
 	if woken.push != nil {
 		woken = woken.push.own
 	}
 	order := extension.Command{
-		Node: first.node, Kind: command.ScanWritten.Name, Payload: first.in, By: first.owner.By, NotAfter: s.ext.Clock.Now().Add(scanTimeout),
+		Node: node, Kind: command.ScanWritten.Name, Payload: first.in, By: first.owner.By, NotAfter: s.ext.Clock.Now().Add(scanTimeout),
 		Key: workKind + ":" + woken.key() + ":" + rand.Text(), // a release's ID is reused after its module's removal
 	}
 	if len(requests) > 1 {
@@ -122,7 +96,7 @@ func (s *scanner) enqueue(ctx context.Context, tx pgx.Tx, requests []scanRequest
 		return err
 	}
 	for _, request := range requests {
-		request.owner.Scans.Commands[request.node] = id
+		request.owner.Scans.Commands[node] = id
 		request.owner.Scans.Deadline = order.NotAfter
 	}
 	return nil

@@ -3,7 +3,6 @@ package releases
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"path"
 	"slices"
@@ -17,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
@@ -36,7 +36,7 @@ func (r *runner) requestScans(ctx context.Context, tx pgx.Tx, p *planner) error 
 		return nil
 	}
 	isPreview := sync.OnceValues(func() (bool, error) { return inventory.IsPreview(ctx, tx, r.Module) })
-	var requests []scanRequest
+	r.Scans = scans{Commands: map[string]string{}, Reported: map[string]map[string][]string{}}
 	for _, s := range p.steps {
 		report := p.last[s.Node].Report
 		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.reachable(s.Node) || !slices.Contains(report.Capabilities, schema.CapabilityWrittenFiles) {
@@ -51,12 +51,13 @@ func (r *runner) requestScans(ctx context.Context, tx pgx.Tx, p *planner) error 
 			return err
 		}
 		in.NoPoint = r.NoBackup || preview
-		requests = append(requests, scanRequest{
-			owner: r, node: s.Node, in: in,
-			canShare: slices.Contains(report.Capabilities, nodescan.Capability), hasReportedData: len(written.ReportOf(report).Paths) > 0,
-		})
+		request := scanRequest{owner: r, in: in, canShare: slices.Contains(report.Capabilities, nodescan.Capability)}
+		r.scanner.unsent[s.Node] = append(r.scanner.unsent[s.Node], request)
+		r.Scans.Commands[s.Node] = ""
+		if len(written.ReportOf(report).Paths) > 0 {
+			r.Scans.Reported[s.Node] = in.Containers
+		}
 	}
-	r.scanner.add(requests)
 	return nil
 }
 
@@ -140,7 +141,7 @@ func (r *runner) revokeNoPoint(ctx context.Context) error {
 
 // awaitScans reports whether a host has yet to respond. It fails a deploy that would delete data.
 func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
-	if r.scanner.isUnsent(r) {
+	if len(r.Scans.Commands) > 0 && r.Scans.Deadline.IsZero() {
 		if err := r.scanner.send(ctx, r.tx); err != nil {
 			return false, err
 		}
@@ -168,9 +169,11 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 		paths := onNode(node, result.Paths)
 		if result.Failure != "" {
 			warnings = append(warnings, fmt.Sprintf("%s was not checked for data outside volumes: %s", node, result.Failure))
-			if paths, err = r.reportedData(ctx, node); err != nil {
+			known, err := inventory.ReadPaths(ctx, r.tx, r.Module)
+			if err != nil {
 				return false, err
 			}
+			paths = reportedData(known, node, r.Scans.Reported[node])
 		}
 		found = append(found, paths...)
 	}
@@ -191,16 +194,12 @@ func onNode(node string, paths []written.Path) (found []api.WrittenPath) {
 	return found
 }
 
-// reportedData replaces the result of a node's scan.
-func (r *runner) reportedData(ctx context.Context, node string) ([]api.WrittenPath, error) {
-	known, err := inventory.ReadPaths(ctx, r.tx, r.Module)
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(known.Written, func(file api.WrittenPath) bool {
-		settled, replaced := r.Scans.Reported[node][file.Resource]
-		return file.Node != node || !replaced || written.Covers(settled, file.Path)
-	}), nil
+// reportedData returns the reported files that a release would delete on a node. replaced is its [written.ScanIn.Containers].
+func reportedData(known inventory.Paths, node string, replaced map[string][]string) []api.WrittenPath {
+	return slices.DeleteFunc(slices.Clone(known.Written), func(file api.WrittenPath) bool {
+		covered, isReplaced := replaced[file.Resource]
+		return file.Node != node || !isReplaced || written.Covers(covered, file.Path)
+	})
 }
 
 func (r *runner) stopForData(ctx context.Context, found []api.WrittenPath) error {
@@ -278,18 +277,21 @@ func isReplaced(point written.Point, node string, restored []api.BackupPart) boo
 	return len(point.Paths) > 0
 }
 
-// checkKeptVolumes holds back a deploy that would leave a kept path's data behind, because it renames the container or mounts
-// something else there.
-func (p *planner) checkKeptVolumes(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
-	var volumes []schema.Volume
-	_ = json.Unmarshal(p.last[node].Report.Inventory[schema.InventoryVolumes], &volumes) // an old host reports none
-	volumes = slices.DeleteFunc(volumes, func(v schema.Volume) bool {
-		_, _, isKept := written.ParseVolumeName(v.Name)
-		return v.Module != p.Module || !isKept
-	})
-	before, after := p.last[node].Modules[p.Module], p.Targets[node].state().Modules[p.Module]
-	if len(volumes) == 0 || p.Kind != api.ReleaseDeploy || before == after {
+// checkVolumes holds back a version that would leave a volume's data behind. For a kept path, that happens if a deploy renames the
+// container or mounts something else there.
+func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
+	volumes := reportedVolumes(p.last[node].Report, p.Module)
+	if len(volumes) == 0 { // saves a query for each replica
 		return nil, nil
+	}
+	before, after := p.last[node].Modules[p.Module], p.Targets[node].state().Modules[p.Module]
+	blocked, warnings, err := delivery.CheckVolumes(ctx, q, p.last[node], p.Module, after)
+	if err != nil {
+		return nil, err
+	}
+	p.Warnings = distinct(append(p.Warnings, warnings...))
+	if blocked != nil || p.Kind != api.ReleaseDeploy || before == after {
+		return blocked, nil
 	}
 	manifests, err := inventory.Documents(ctx, q, []string{before, after}) // a stopped module declares no containers
 	if err != nil {
@@ -300,9 +302,9 @@ func (p *planner) checkKeptVolumes(ctx context.Context, q extension.Queryer, nod
 		return nil, err
 	}
 	for _, v := range volumes {
-		container, kept, _ := written.ParseVolumeName(v.Name)
+		container, kept, isKept := written.ParseVolumeName(v.Name)
 		name, replaced := successorVolume(manifests[before], manifests[after], container, kept)
-		if !replaced || v.HasName(name) || slices.Contains(known.Rules, api.PathRule{Container: container, Path: kept}) {
+		if !isKept || !replaced || v.HasName(name) || slices.Contains(known.Rules, api.PathRule{Container: container, Path: kept}) {
 			continue
 		}
 		remedy := fmt.Sprintf("to start without it: mesh volume discard %s/%s %s", p.Module, container, compose.QuoteGrant(kept))

@@ -50,17 +50,7 @@ func (s State) Content(module string) string {
 // SameModule reports whether the module has the same [State.Content] in two states. It is much faster than comparing that.
 func SameModule(a, b State, module string) bool {
 	return a.Modules[module] == b.Modules[module] &&
-		(reflect.DeepEqual(a.resourcesNamedAfter(module), b.resourcesNamedAfter(module)) || a.Content(module) == b.Content(module))
-}
-
-// resourcesNamedAfter returns a module's resources and grants without copying them.
-func (s State) resourcesNamedAfter(module string) (found []*schema.Resource) {
-	for i := range s.Resources {
-		if schema.ModuleOf(s.Resources[i].ID) == module {
-			found = append(found, &s.Resources[i])
-		}
-	}
-	return found
+		(reflect.DeepEqual(a.ResourcesOf(module), b.ResourcesOf(module)) || a.Content(module) == b.Content(module))
 }
 
 // SameResource reports whether two states agree on a resource, or both lack it.
