@@ -2,9 +2,15 @@ package delivery
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -36,4 +42,41 @@ func PushedVersions(ctx context.Context, q inventory.Queryer, last splice.State)
 		versions[module] = last.Version(module)
 	}
 	return versions, nil
+}
+
+// PushedManifests returns the digests of a module's manifests in the nodes' last declarations. If there are none, as after
+// a removal that kept the data, it returns the last one that ran. Other packages call it through [extension.Ports.Declarations].
+func (*Delivery) PushedManifests(ctx context.Context, q extension.Queryer, module string) (digests []string, err error) {
+	err = q.QueryRow(ctx, `
+SELECT ARRAY(SELECT DISTINCT version->>'manifest' FROM mesh.replicas JOIN mesh.assignments USING (node, module) WHERE module = $1)`, module).Scan(&digests)
+	if err != nil {
+		return nil, fmt.Errorf("list the pushed manifests of %s: %w", module, err)
+	}
+	if len(digests) > 0 {
+		return digests, nil
+	}
+	last, err := DeployedManifest(ctx, q, module)
+	if last == "" {
+		return nil, err
+	}
+	return []string{last}, nil
+}
+
+// ReadRunning returns the state that has the version of a module that a node runs. That is the last pushed state, or
+// the last applied one if the host rolled the module back.
+func ReadRunning(ctx context.Context, q inventory.Queryer, last Pushed, module string) (splice.State, error) {
+	if outcome, _ := last.Outcome(module); outcome != api.NodeRolledBack {
+		return last.State, nil
+	}
+	var applied splice.State
+	err := q.QueryRow(ctx, `
+SELECT body, coalesce(assignments, '[]') FROM mesh.declarations WHERE node = $1 AND outcome = 'applied' AND body->'modules' ? $2
+ORDER BY epoch DESC, generation DESC LIMIT 1`, last.Node, module).Scan(&applied.Declaration, &applied.Assignments)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return last.State, nil
+	}
+	if err != nil {
+		return applied, fmt.Errorf("read the version of module %s that node %s last applied: %w", module, last.Node, err)
+	}
+	return applied, nil
 }

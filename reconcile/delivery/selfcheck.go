@@ -4,9 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/docker/go-units"
 
+	"github.com/mesh-control/mesh/internal/hint"
+	"github.com/mesh-control/mesh/internal/network/lostaddress"
+	"github.com/mesh-control/mesh/internal/protocol/connlimits"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -111,6 +116,40 @@ func (f nodeStatus) failingResourceFindings() []api.Finding {
 			Check: "delivery.failing", Event: "module.failing", Severity: extension.SeverityError, Fix: "mesh node show " + f.Name,
 			Message: "node " + f.Name + ": " + resource.ID + " is failing: " + resource.Message,
 		})
+	}
+	return findings
+}
+
+// addressFindings reports a first node whose machine has another address than the mesh uses.
+func (f nodeStatus) addressFindings() []api.Finding {
+	if f.report.Inventory[lostaddress.InventoryKey] == nil {
+		return nil
+	}
+	return []api.Finding{{
+		Check: "node.address", Severity: extension.SeverityError, Fix: "on " + f.Name + ", run: mesh-genesis repair --dir DIR",
+		Message: "node " + f.Name + " has lost its address " + f.Address + ", so other machines cannot reach its servers",
+	}}
+}
+
+// connectionFindings names the modules whose databases on the node are at or near their connection limit.
+func (f nodeStatus) connectionFindings() (findings []api.Finding) {
+	var byProvider map[string][]connlimits.Database
+	if json.Unmarshal(f.report.Inventory[connlimits.InventoryKey], &byProvider) != nil {
+		return nil
+	}
+	for _, provider := range slices.Sorted(maps.Keys(byProvider)) {
+		for _, d := range byProvider[provider] {
+			message := fmt.Sprintf("%s uses %d of the %d connections that its database %s may have on %s@%s",
+				d.Module, d.Used, d.Limit, d.Name, provider, f.Name)
+			setting := "database_connections"
+			if d.Lowered {
+				message, setting = message+", which is nearly full", "max_connections"
+			}
+			findings = append(findings, api.Finding{
+				Check: "databases.connections", Severity: extension.SeverityWarning, Message: message,
+				Fix: fmt.Sprintf("fix the leak or shrink the pool, and run mesh restart %s; or allow more: %s --set %s=N", d.Module, hint.Apply(provider), setting),
+			})
+		}
 	}
 	return findings
 }
