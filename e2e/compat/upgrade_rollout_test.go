@@ -57,6 +57,8 @@ func TestUpgradeEndsARolloutAndKeepsOlderHostsWorkingVersion5(t *testing.T) {
 	in.tools = current
 	in.runMesh("build", "--behind")
 	in.runMesh("push", "--behind")
+	in.runMesh("behind", "--exit-code")
+	in.runDocumentedUpgrade() // assigns the module host
 	in.awaitVersions(func(host, _ string) bool { return host != oldHost })
 	assertEqual(t, "containers after the upgrade", in.containerIDsAndStartTimes("shop"), containers)
 	in.runMesh("behind", "--exit-code")
