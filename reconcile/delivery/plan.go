@@ -3,16 +3,14 @@ package delivery
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mesh-control/mesh/internal/reasons"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -126,13 +124,11 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 	if err != nil {
 		return nil, err
 	}
-	next, held := c.next, c.rejected
+	next := c.next
 	plan := &api.NodePlan{Node: f.Name, Hash: c.hash(p.retry), Pins: f.Pins, Suspended: last.Suspended, RolledBack: c.rejectedModules()}
-	if p.retry {
-		held = nil
-	}
 	plan.Blocked = in.selection.keepSelected(slices.Concat(describeConflicts(in.conflicts.On(f.Name)), c.blocked))
-	if c.idle && len(in.unfinished.unwanted(last.State, next, plan.Blocked)) == 0 {
+	unwanted := in.unfinished.unwanted(last.State, next, plan.Blocked)
+	if c.idle && len(unwanted) == 0 {
 		if len(plan.Blocked) == 0 {
 			return nil, nil
 		}
@@ -143,13 +139,12 @@ func (p *pushPlanner) planNode(ctx context.Context, f nodeStatus, in pushInputs)
 	if err := p.describeChanges(ctx, f, plan, last, &next.Declaration); err != nil {
 		return nil, err
 	}
-	for _, blocked := range held {
-		plan.Changes = slices.DeleteFunc(plan.Changes, func(c api.Change) bool {
-			return schema.ModuleOf(c.Resource) == blocked.Module && splice.SameResource(last.State, next, c.Resource)
-		})
-		plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w api.PlanWarning) bool { return w.Module == blocked.Module })
-	}
-	for _, module := range in.unfinished.unwanted(last.State, next, plan.Blocked) {
+	isHeld := func(module string) bool { return !p.retry && slices.Contains(plan.RolledBack, module) }
+	plan.Changes = slices.DeleteFunc(plan.Changes, func(c api.Change) bool {
+		return isHeld(schema.ModuleOf(c.Resource)) && splice.SameResource(last.State, next, c.Resource)
+	})
+	plan.Warnings = slices.DeleteFunc(plan.Warnings, func(w api.PlanWarning) bool { return isHeld(w.Module) })
+	for _, module := range unwanted {
 		plan.Behind = true
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{
 			Module: module, Message: "an unfinished release is about to change " + module + " here, and this push then changes it back",
@@ -240,15 +235,14 @@ func (p *pushPlanner) baselineDeclaration(ctx context.Context, f nodeStatus, pus
 		if r.outcome != api.NodeRolledBack && r.outcome != api.NodeRefused {
 			continue
 		}
-		var earlier []schema.Resource
-		err := p.q.QueryRow(ctx, `
-SELECT body->'resources' FROM mesh.declarations
-WHERE node = $1 AND body->'modules'->>$2 = $3 AND (epoch, generation) < ($4, $5) AND outcome <> 'refused'
-ORDER BY outcome = 'applied' DESC, epoch DESC, generation DESC LIMIT 1`, f.Name, module, r.running, pushed.Epoch, pushed.Generation).Scan(&earlier)
-		if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-			return nil, fmt.Errorf("read the declaration from which module %s is running on node %s: %w", module, f.Name, err)
+		earlier, err := store.Value[[]schema.Resource](ctx, p.q, "read the declaration from which module "+module+" is running on node "+f.Name, `
+SELECT (SELECT body->'resources' FROM mesh.declarations
+  WHERE node = $1 AND body->'modules'->>$2 = $3 AND (epoch, generation) < ($4, $5) AND outcome <> 'refused'
+  ORDER BY outcome = 'applied' DESC, epoch DESC, generation DESC LIMIT 1)`, f.Name, module, r.running, pushed.Epoch, pushed.Generation)
+		if err != nil {
+			return nil, err
 		}
-		if err != nil && r.running != "" {
+		if earlier == nil && r.running != "" {
 			continue // the running version's declaration is no longer stored, so base the plan on the last pushed version
 		}
 		reverted := func(resource schema.Resource) bool {

@@ -96,15 +96,13 @@ func (d *division) newCache() *nodeCache {
 }
 
 // changedManifests returns the digests of the changed modules, before and after the push.
-func (d *division) changedManifests() []string {
-	digests := map[string]bool{}
+func (d *division) changedManifests() (digests []string) {
 	for _, n := range d.nodes {
 		for _, module := range n.Changed {
-			digests[n.Last.State.Outline.Modules[module]] = true
-			digests[n.Next.Outline.Modules[module]] = true
+			digests = append(digests, n.Last.State.Outline.Modules[module], n.Next.Outline.Modules[module])
 		}
 	}
-	return sortedKeys(digests)
+	return distinct(digests)
 }
 
 // chooseWholeNodes finds the nodes on which no single module can be changed, because the host does not have their last declaration.

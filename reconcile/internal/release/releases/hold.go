@@ -9,17 +9,18 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/release/queue"
 )
 
-// holdOn returns the hold on a release's module that was taken before the release was requested, or nil.
-// No release waits for a removal; see [planner.checkNotRemoved].
-func holdOn(ctx context.Context, q extension.Queryer, r *release) (*moduledata.Hold, error) {
+// readQueue returns the hold and the releases that precede r.
+func (r *release) readQueue(ctx context.Context, q extension.Queryer) (*moduledata.Hold, []api.Release, error) {
 	holds, err := moduledata.Holds(ctx, q)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return r.findHold(holds), nil
+	ahead, err := releasesAhead(ctx, q, r)
+	return r.findHold(holds), ahead, err
 }
 
-// findHold is [holdOn] for the holds of all modules.
+// findHold returns the hold on a release's module that was taken before the release was requested, or nil.
+// No release waits for a removal; see [planner.checkNotRemoved].
 func (r *release) findHold(holds map[string]moduledata.Hold) *moduledata.Hold {
 	hold, held := holds[r.Module]
 	if !held || queue.Decide(entryOf(r.Release), []queue.Entry{hold.Entry()}).Action != queue.Wait {
@@ -30,11 +31,7 @@ func (r *release) findHold(holds map[string]moduledata.Hold) *moduledata.Hold {
 
 // checkQueue reports whether a queued release waits for an earlier change; see [release.noteWait].
 func (r *release) checkQueue(ctx context.Context, q extension.Queryer) (waits bool, _ error) {
-	hold, err := holdOn(ctx, q, r)
-	if err != nil {
-		return false, err
-	}
-	ahead, err := releasesAhead(ctx, q, r)
+	hold, ahead, err := r.readQueue(ctx, q)
 	if err != nil {
 		return false, err
 	}
@@ -67,7 +64,7 @@ func checkCancellable(ctx context.Context, q extension.Queryer, id int64) error 
 	if err != nil || !r.WithData {
 		return err
 	}
-	hold, err := holdOn(ctx, q, r)
+	hold, _, err := r.readQueue(ctx, q)
 	if hold == nil {
 		return err
 	}

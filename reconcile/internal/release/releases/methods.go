@@ -143,12 +143,13 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, in api.
 // prepareToWait discards a draft that the operations ahead of the release would outdate. namesTarget is set if a
 // rollback was requested to a particular release.
 func prepareToWait(ctx context.Context, q extension.Queryer, r *release, namesTarget bool) error {
-	hold, holdErr := holdOn(ctx, q, r)
-	ahead, err := releasesAhead(ctx, q, r)
+	hold, ahead, err := r.readQueue(ctx, q)
+	if err != nil {
+		return err
+	}
 	waits := r.noteWait(hold, ahead) || (r.Rollback != nil && !r.Rollback.Applied) // a hold can end after the draft
 	switch {
-	case holdErr != nil || err != nil || !waits:
-		return cmp.Or(holdErr, err)
+	case !waits:
 	case r.Kind == api.ReleaseScale || r.KeepBuild:
 		r.Targets = nil // the deployed version is not known yet
 	case r.Kind == api.ReleaseRollback:

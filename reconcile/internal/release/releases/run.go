@@ -58,29 +58,27 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 		return "", fmt.Errorf("prepare release %d: %w", id, err)
 	}
 	var status api.Release
-	var advancedByPush bool
-	var scanner *scanner
+	var advanced *runner
 	start := time.Now()
 	err = run.Tx(ctx, func(tx pgx.Tx) (err error) {
 		status, err = s.update(ctx, tx, id, func(r *runner) error {
 			r.sections = sections
-			advancedByPush = r.siblings != nil
-			scanner = r.scanner
+			advanced = r
 			return nil
 		})
 		return err
 	})
-	if status.Done() || advancedByPush {
-		return extension.Done, err
-	}
 	if err != nil {
 		return "", err
+	}
+	if status.Done() || advanced.siblings != nil { // a push advances its releases
+		return extension.Done, nil
 	}
 	// A pass for each report or scan would starve the others.
 	pause := min(pauseFactor*time.Since(start), maxPause)
 	if sent := status.PushedGenerations(); len(sent) > manyNodes {
 		delivery.PauseUntilApplied(ctx, run.Store, sent, pause)
-	} else if scanner.awaited > manyNodes {
+	} else if advanced.scanner.awaited > manyNodes {
 		backoff.Sleep(ctx, pause)
 	}
 	return extension.SyncAgain, nil
