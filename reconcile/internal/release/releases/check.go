@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
@@ -139,7 +140,7 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 	if err != nil {
 		return nil, err
 	}
-	if leavesData = cmp.Or(leavesData, p.checkKeptBeforeJobs(node)); leavesData != nil {
+	if leavesData != nil {
 		return leavesData, nil
 	}
 	if p.Kind == api.ReleaseDeploy && !p.Retry {
@@ -162,6 +163,25 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 		Module: p.Module, Reason: databasePending, Remedy: hint.Apply(p.Module),
 		Message: "a new replica would use the database " + database + ", which the running ones do not use yet",
 	}, nil
+}
+
+func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
+	volumes := reportedVolumes(p.last[node].Report, p.Module)
+	if len(volumes) == 0 { // saves a query for each replica
+		return p.checkKeptBeforeJobs(node), nil
+	}
+	blocked, warnings, err := delivery.CheckVolumes(ctx, q, p.last[node], p.Module, p.Targets[node].state().Modules[p.Module])
+	if err != nil {
+		return nil, err
+	}
+	if blocked = cmp.Or(blocked, p.checkKeptBeforeJobs(node)); blocked != nil {
+		return blocked, nil
+	}
+	blocked, err = p.checkKeptVolumes(ctx, q, node, volumes)
+	if blocked == nil {
+		p.Warnings = distinct(append(p.Warnings, warnings...))
+	}
+	return blocked, err
 }
 
 func (p *planner) findRejection(node string) *api.Blocked {

@@ -16,22 +16,21 @@
 // Functions with the prefix "delivery" are in that package, and may be unexported.
 //
 //  1. Compose. After a build or another change, delivery.composeNode stores each affected node's desired declaration.
-//  2. Plan. delivery.planPush selects the nodes that are behind, and delivery.choose takes out the changes that are held back.
+//  2. Plan. delivery.planPush selects the nodes, and delivery.pushInputs.choose takes out the changes that are held back.
 //     [service.PlanModules] previews steps 3 and 4. The client gets a hash for each node.
 //  3. Start. delivery.pushPlans calls [service.StartPush]. [service.prepareWave] checks the hashes, [divide] drafts one release for
-//     each changed module, and [pushRunner.startWave] stores them.
-//  4. List the steps. [service.reconcile] runs a pass, [pushRunner.run], which calls [runner.advance] for each release. When its turn
-//     has come, [planner.planModule] lists its steps, and [runner.requestScans] asks the nodes for data outside volumes.
-//  5. Send. [runner.admitSteps] chooses the next batch, and [sendQueue.send] collects the steps for each node.
-//     [delivery.Delivery.SendAll] locks the node, applies them to its last declaration, and signs and stores the result. A trigger
-//     updates its rows; see package replicas. [pass.store] saves the releases, and delivery.publishDeclaration publishes.
-//  6. Check. The node's report reaches [wakeOnReport], and the next pass calls [runner.checkOutcome]. The release returns to step 5,
-//     also to undo its changes after [runner.fail].
+//     each changed module, and [pushRunner.startWave] stores them. If there is none, [delivery.Delivery.PushAtOnce] sends the nodes.
+//  4. List the steps. [pushRunner.run] is a pass, which calls [runner.advance] for each release. A small push has its first in step 3,
+//     and [service.reconcile] runs the others through [service.update]. [planner.planModule] lists a release's steps, and
+//     [runner.awaitScans] asks the nodes for data outside volumes.
+//  5. Send. [runner.admitSteps] chooses the next batch, [runner.advanceStep] starts it, and [pushRunner.send] collects the steps by
+//     node. [delivery.Delivery.SendAll] locks the node, applies them to its last declaration, and signs and stores the result. A
+//     trigger derives the node's rows in mesh.replicas. [pass.store] saves the releases, and delivery.publishDeclaration publishes.
+//  6. Check. The node's report reaches [wakeOnReport], and the next pass calls [runner.checkOutcome], which reads those rows. The
+//     release returns to step 5, also to undo its changes after [runner.fail].
 //  7. End. [runner.finish] ends a release, and [pushRunner.endWave] the wave or the push. delivery.watchPushes tells the client.
 //
 // A deploy has [service.preview] and [service.start] in place of steps 2 and 3, and [runner.runAlone] as its pass.
-//
-// Only steps 1 to 5 read declarations, and only those of the nodes that they plan for or send to.
 //
 // # Changing one module
 //

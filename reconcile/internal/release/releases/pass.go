@@ -8,6 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
@@ -27,6 +29,7 @@ type pass struct {
 	facts             *meshFacts        // set while a push has releases to plan
 	usedByJobs        map[provider]bool // read on demand; see [readProvidersOfJobs]
 	unreachable, lost []string
+	outdated          []string // the nodes of a push's releases that have ended
 	unlocked          []string // the modules of the releases that have ended
 }
 
@@ -112,7 +115,15 @@ func (p *pass) store(ctx context.Context, runners ...*runner) error {
 	if len(p.unlocked) == 0 {
 		return nil
 	}
-	return wake(ctx, p.ext, p.tx, `locks && $1`, p.unlocked)
+	if err := wake(ctx, p.ext, p.tx, `locks && $1`, p.unlocked); err != nil {
+		return err
+	}
+	// A module that is held back is composed from the last push. This comes last, because a composition also locks its node first.
+	names, err := delivery.NodesWithBlockedModules(ctx, p.tx, distinct(p.outdated))
+	if err != nil {
+		return err
+	}
+	return p.ext.Work.EnqueueMany(ctx, p.tx, extension.ComposeKind, names)
 }
 
 // attempt runs fn in a savepoint. It returns an [api.Error] as a failure, because trying again would not help.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,7 +79,7 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 	pause := min(pauseFactor*time.Since(start), maxPause)
 	if sent := status.PushedGenerations(); len(sent) > manyNodes {
 		delivery.PauseUntilApplied(ctx, run.Store, sent, pause)
-	} else if advanced.scanner.awaited > manyNodes {
+	} else if len(advanced.scanner.awaited) > manyNodes {
 		backoff.Sleep(ctx, pause)
 	}
 	return extension.SyncAgain, nil
@@ -361,7 +362,9 @@ func (r *runner) finish(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.outdateNodes(ctx); err != nil {
+	if r.isPart() {
+		r.outdated = slices.AppendSeq(r.outdated, maps.Keys(r.Targets))
+	} else if err := r.ext.Work.EnqueueMany(ctx, r.tx, extension.ComposeKind, sortedKeys(r.Targets)); err != nil {
 		return err
 	}
 	r.unlocked = append(r.unlocked, r.locks...)
@@ -369,18 +372,6 @@ func (r *runner) finish(ctx context.Context) error {
 		return nil
 	}
 	return r.publishEvent(ctx, event)
-}
-
-// outdateNodes has the release's nodes composed again, because a module that is held back is composed from the last pushed
-// declaration. A push has changed no assignment, so only such nodes need that.
-func (r *runner) outdateNodes(ctx context.Context) (err error) {
-	names := sortedKeys(r.Targets)
-	if r.isPart() {
-		if names, err = delivery.NodesWithBlockedModules(ctx, r.tx, names); err != nil {
-			return err
-		}
-	}
-	return r.ext.Work.EnqueueMany(ctx, r.tx, extension.ComposeKind, names)
 }
 
 func (r *release) findStep(kind, state string) *step {

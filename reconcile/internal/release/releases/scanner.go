@@ -41,7 +41,7 @@ type scanner struct {
 	outcomes commandOutcomes          // nil if a plugin has replaced the command queue
 	unsent   map[string][]scanRequest // by node
 	known    map[string]*scanOutcome  // by command
-	awaited  int                      // the most nodes for which a release is waiting
+	awaited  map[string]string        // the [scans.Commands] of all releases that are waiting
 }
 
 type scanRequest struct {
@@ -52,7 +52,7 @@ type scanRequest struct {
 
 func newScanner(ext *extension.Context) *scanner {
 	outcomes, _ := ext.Commands.(commandOutcomes)
-	return &scanner{ext: ext, outcomes: outcomes, unsent: map[string][]scanRequest{}, known: map[string]*scanOutcome{}}
+	return &scanner{ext: ext, outcomes: outcomes, unsent: map[string][]scanRequest{}, known: map[string]*scanOutcome{}, awaited: map[string]string{}}
 }
 
 // send enqueues the commands for all collected requests.

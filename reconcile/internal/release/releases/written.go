@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -16,7 +17,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
@@ -157,7 +157,7 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 			return false, err
 		}
 		if !scan.Ended && (scan.State == command.StateAccepted || r.now.Before(r.Scans.Deadline)) && !slices.Contains(r.unreachable, node) {
-			r.scanner.awaited = max(r.scanner.awaited, len(r.Scans.Commands))
+			maps.Copy(r.scanner.awaited, r.Scans.Commands)
 			return true, nil
 		}
 		result := scan.resultOf(r.Module)
@@ -277,21 +277,16 @@ func isReplaced(point written.Point, node string, restored []api.BackupPart) boo
 	return len(point.Paths) > 0
 }
 
-// checkVolumes holds back a version that would leave a volume's data behind. For a kept path, that happens if a deploy renames the
-// container or mounts something else there.
-func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
-	volumes := reportedVolumes(p.last[node].Report, p.Module)
-	if len(volumes) == 0 { // saves a query for each replica
-		return nil, nil
-	}
+// checkKeptVolumes holds back a deploy that would leave a kept path's data behind, because it renames the container or mounts
+// something else there.
+func (p *planner) checkKeptVolumes(ctx context.Context, q extension.Queryer, node string, volumes []schema.Volume) (*api.Blocked, error) {
+	volumes = slices.DeleteFunc(volumes, func(v schema.Volume) bool {
+		_, _, isKept := written.ParseVolumeName(v.Name)
+		return !isKept
+	})
 	before, after := p.last[node].Modules[p.Module], p.Targets[node].state().Modules[p.Module]
-	blocked, warnings, err := delivery.CheckVolumes(ctx, q, p.last[node], p.Module, after)
-	if err != nil {
-		return nil, err
-	}
-	p.Warnings = distinct(append(p.Warnings, warnings...))
-	if blocked != nil || p.Kind != api.ReleaseDeploy || before == after {
-		return blocked, nil
+	if len(volumes) == 0 || p.Kind != api.ReleaseDeploy || before == after {
+		return nil, nil
 	}
 	manifests, err := inventory.Documents(ctx, q, []string{before, after}) // a stopped module declares no containers
 	if err != nil {
@@ -302,9 +297,9 @@ func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node st
 		return nil, err
 	}
 	for _, v := range volumes {
-		container, kept, isKept := written.ParseVolumeName(v.Name)
+		container, kept, _ := written.ParseVolumeName(v.Name)
 		name, replaced := successorVolume(manifests[before], manifests[after], container, kept)
-		if !isKept || !replaced || v.HasName(name) || slices.Contains(known.Rules, api.PathRule{Container: container, Path: kept}) {
+		if !replaced || v.HasName(name) || slices.Contains(known.Rules, api.PathRule{Container: container, Path: kept}) {
 			continue
 		}
 		remedy := fmt.Sprintf("to start without it: mesh volume discard %s/%s %s", p.Module, container, compose.QuoteGrant(kept))
