@@ -34,7 +34,8 @@ func (in pushInputs) choose(node string, retry bool) (choice, error) {
 	}
 	held := map[string]api.Blocked{}
 	maps.Copy(held, in.linked)
-	maps.Copy(held, in.heldOn(node))
+	maps.Copy(held, in.leftVolumes[node])
+	maps.Copy(held, in.busy)
 	in.selection.holdOthers(held, last.State, c.next)
 	wanted, busy, err := withoutBusyModules(held, last.State, c.next)
 	if err != nil {

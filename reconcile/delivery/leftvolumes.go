@@ -149,13 +149,3 @@ func (in pushInputs) findLeftVolumes(ctx context.Context, q inventory.Queryer) (
 	}
 	return held, err
 }
-
-// heldOn returns the modules that a push to a node must leave alone because of their data.
-func (in pushInputs) heldOn(node string) map[string]api.Blocked {
-	if len(in.leftVolumes[node]) == 0 {
-		return in.busy
-	}
-	held := maps.Clone(in.leftVolumes[node])
-	maps.Copy(held, in.busy)
-	return held
-}

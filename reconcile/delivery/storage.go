@@ -34,7 +34,7 @@ func (p *pushPlanner) emptyStorageWarnings(ctx context.Context, last Pushed, bef
 		if before != nil {
 			check.before = before.Resources
 		}
-		if !last.Has(module) && len(check.dataDirectories()) > 0 {
+		if !last.Has(module) && len(compose.LocalStorage(check.manifest).Paths) > 0 {
 			if check.pastNodes, err = p.nodesThatReceivedModule(ctx, module); err != nil {
 				return nil, err
 			}
@@ -81,7 +81,7 @@ func (s moduleStorageChange) collectWarnings() []api.PlanWarning {
 	inModule := func(r schema.Resource) bool { return schema.ModuleOf(r.ID) == s.module }
 	if len(s.pastNodes) > 0 && !slices.Contains(s.pastNodes, s.after.Node) && !slices.ContainsFunc(s.before, inModule) {
 		messages = append(messages, fmt.Sprintf("%s starts without its data in %s; the existing data stays on %s",
-			s.module, strings.Join(s.dataDirectories(), ", "), s.pastNodes[0]))
+			s.module, strings.Join(compose.LocalStorage(s.manifest).Paths, ", "), s.pastNodes[0]))
 	}
 	for _, message := range messages {
 		if message != "" {
@@ -91,11 +91,6 @@ func (s moduleStorageChange) collectWarnings() []api.PlanWarning {
 		}
 	}
 	return warnings
-}
-
-// dataDirectories returns the paths on the node in which the module stores data.
-func (s moduleStorageChange) dataDirectories() []string {
-	return compose.LocalStorage(s.manifest).Paths
 }
 
 // isMountDisposable reports whether a container's mount is marked disposable, meaning that its data may be

@@ -1,8 +1,6 @@
 package releases
 
-import (
-	"slices"
-)
+import "slices"
 
 // packedProgress is how release 0.5 stored a large release. It is only read. Nodes that had equal values share an entry, whose own node is "".
 type packedProgress struct {
