@@ -99,7 +99,7 @@ func planRecoveryKey(r *request) (*plan, error) {
 				return nil, err
 			}
 			return &issued{
-				Title: "Recovery key", Use: "Store it apart from the mesh and its backups, which cannot be decrypted without it.",
+				Title: "Recovery key", Use: "Store it apart from the mesh and its backups. A lost mesh cannot be recovered without it.",
 				Text: key.Text(backups.Mesh, time.Now()), Next: link{Label: "Set the backup target", URL: "/backups/target"},
 			}, nil
 		},

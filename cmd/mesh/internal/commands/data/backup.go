@@ -164,9 +164,8 @@ func backupKeyCommand(a *cli.App) *cobra.Command {
 	command := &cobra.Command{
 		Use:   "key",
 		Short: "Generate and print the recovery key that decrypts backups",
-		Long: "Generate the recovery key and print it. It is shown only once: the mesh stores just the public\n" +
-			"key, which encrypts backups. Store the recovery key separately from the mesh and its backups.\n" +
-			"Backups cannot be decrypted without it.\n\n" +
+		Long: "Generate the recovery key and print it. It is shown only once, and the mesh does not store it.\n" +
+			"Store it separately from the mesh and its backups. A lost mesh cannot be recovered without it.\n\n" +
 			"After --replace, the backup target stays with the old key. To move the scheduled backups to the new\n" +
 			"key, pass it to 'mesh backup target' with an empty target.",
 		Example: "  umask 077; set -C  # keep the file private, and never overwrite an existing key\n  mesh backup key > recovery.key",
@@ -177,7 +176,7 @@ func backupKeyCommand(a *cli.App) *cobra.Command {
 			})
 		},
 	}
-	command.Flags().BoolVar(&replace, "replace", false, "replace the current recovery key; existing backups can still be decrypted only with the old key")
+	command.Flags().BoolVar(&replace, "replace", false, "replace the current recovery key; a recovery from existing backups still needs the old key")
 	return command
 }
 

@@ -61,7 +61,7 @@ func recoveryKeyFile(store contexts.Store, name, fingerprint string) string {
 // askToMoveRecoveryKey prints its request in each run, until the file is gone. Only the user knows that a copy is safe.
 func (s *ServerSetup) askToMoveRecoveryKey(path string) {
 	if _, err := os.Stat(path); err == nil {
-		fmt.Fprintf(s.Stderr, "the recovery key is in %s\nMove it to a password manager now: no backup opens without it.\n"+
+		fmt.Fprintf(s.Stderr, "the recovery key is in %s\nMove it to a password manager now: a lost mesh cannot be recovered without it.\n"+
 			"Then delete the file: with it, a thief of this workstation could read every key of the mesh.\n", path)
 	}
 }
