@@ -252,14 +252,15 @@ func (l *ledgers) blockBroker(m *lab.Machine) (unblock func()) {
 	return func() { l.mustRun(l.m1, "iptables", append([]string{"-D"}, rule...)...) }
 }
 
-// fillDisk moves a host's state to a small file system, and fills that.
+// fillDisk moves a host's state to a small file system, and keeps that full, because the host frees its reserve and restore points.
 func (l *ledgers) fillDisk(m *lab.Machine) (free func()) {
 	const state = "state=/var/lib/mesh/host; "
 	l.mustRun(m, "sh", "-ec", state+`mesh-host stop; cp -a $state /tmp/state
 mount -t tmpfs -o mode=700,size=$(($(du -sk $state | cut -f1) + 8192))k tmpfs $state; cp -a /tmp/state/. $state; rm -r /tmp/state
-mesh-host run --detach; cat /dev/zero >$state/filler || true`)
+mesh-host run --detach; cd $state; cat /dev/zero >filler || true
+setsid flock /tmp/filling sh -c 'while [ -e filler ]; do cat /dev/zero; sleep 0.1; done' </dev/null >>filler 2>/dev/null &`)
 	return func() {
-		l.mustRun(m, "sh", "-ec", state+`rm $state/filler; mesh-host stop; cp -a $state /tmp/state
+		l.mustRun(m, "sh", "-ec", state+`rm $state/filler; flock /tmp/filling true; mesh-host stop; cp -a $state /tmp/state
 umount -l $state; cp -a /tmp/state/. $state; rm -r /tmp/state; mesh-host run --detach`)
 	}
 }
