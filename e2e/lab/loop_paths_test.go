@@ -39,12 +39,14 @@ type releaseOutcome struct {
 
 func TestLongLoopMatchesDeployAndRepoAuto(t *testing.T) {
 	for _, way := range []struct {
-		module  string
-		auto    bool
-		release func(s sites, module string, c releaseScenario) (commit string)
+		module string
+		auto   bool
+		// holdsBack is set if a module that cannot be released does not refuse the command, which then raises an alert for it.
+		holdsBack bool
+		release   func(s sites, module string, c releaseScenario) (commit string)
 	}{
 		{module: "via-deploy", release: sites.releaseByDeploy},
-		{module: "via-push", release: sites.releaseByPush},
+		{module: "via-push", release: sites.releaseByPush, holdsBack: true},
 		{module: "via-auto", release: sites.releaseAutomatically, auto: true},
 	} {
 		t.Run(way.module, func(t *testing.T) {
@@ -59,15 +61,15 @@ func TestLongLoopMatchesDeployAndRepoAuto(t *testing.T) {
 				t.Run(c.name, func(t *testing.T) {
 					s := s
 					s.TB = t
-					s.checkScenario(c, first, func() string { return way.release(s, way.module, c) })
+					s.checkScenario(c, first, way.holdsBack, func() string { return way.release(s, way.module, c) })
 				})
 			}
 		})
 	}
 }
 
-func (s sites) checkScenario(c releaseScenario, module site, release func() (commit string)) {
-	want := c.predict(s.observe(module, ""))
+func (s sites) checkScenario(c releaseScenario, module site, holdsBack bool, release func() (commit string)) {
+	want := c.predict(s.observe(module, ""), holdsBack)
 	module.page = c.name
 	if c.edit != nil {
 		c.edit(&module)
@@ -86,8 +88,12 @@ func (s sites) checkScenario(c releaseScenario, module site, release func() (com
 }
 
 // predict returns the outcome of the scenario, given that of the earlier ones.
-func (c releaseScenario) predict(o releaseOutcome) releaseOutcome {
+func (c releaseScenario) predict(o releaseOutcome, holdsBack bool) releaseOutcome {
 	if c.state == "" {
+		if holdsBack {
+			o.events = append(o.events, "release.held")
+			o.alerts = append(o.alerts, "failure")
+		}
 		return o
 	}
 	if c.migrates {
