@@ -24,7 +24,10 @@ func (j *journey) checkAgreement() {
 		module := summary.Module
 		health := status.Health[slices.IndexFunc(status.Health, func(h api.ModuleHealth) bool { return h.Module == module })]
 		inPlan := slices.ContainsFunc(plan.Modules, func(p api.ReleasePlan) bool { return p.Module == module }) ||
-			slices.ContainsFunc(plan.Nodes, func(n api.NodePlan) bool { return slices.Contains(n.RolledBack, module) })
+			slices.ContainsFunc(plan.Nodes, func(n api.NodePlan) bool {
+				leavesVolume := func(b api.Blocked) bool { return b.Module == module && b.Volume != "" }
+				return slices.Contains(n.RolledBack, module) || slices.ContainsFunc(n.Blocked, leavesVolume)
+			})
 		inBehind := slices.ContainsFunc(behind.Nodes, func(n api.BehindNode) bool { return slices.Contains(n.Modules, module) })
 		if inBehind != inPlan || health.Behind != inPlan || summary.Behind != inPlan {
 			j.t.Fatalf("%s is behind in the plan: %v, behind: %v, status: %v, the dashboard: %v", module, inPlan, inBehind, health.Behind, summary.Behind)

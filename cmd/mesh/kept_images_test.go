@@ -143,6 +143,7 @@ func TestLongRenamedVolumeHoldsTheModuleBack(t *testing.T) {
 	useVolume("content")
 	held := f.deploy()
 	f.run("why", "shop").wantStdout("held back from n2", "mesh volume rename shop/pages content")
+	f.run("node", "show", "n2").wantStdout("blocked", "would start on an empty volume")
 	f.run("push", "n2", "-y").wantStdout("shop is held back").wantStderr("mesh volume rename shop/pages content")
 	f.run("volume", "rename", "shop/pages", "../x").wantStderr("is not a volume")
 	f.followHint(held, "to keep the data")

@@ -8,6 +8,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // mayBeReconfiguredSQL selects the modules that have the same manifest in the desired state s and the pushed one t, but other resources.
@@ -27,14 +28,21 @@ func addPendingChanges(ctx context.Context, q inventory.Queryer, all []nodeStatu
 	if err != nil {
 		return err
 	}
-	in := pushInputs{pushScope: scope}
+	in := pushInputs{pushScope: scope, composed: map[string]*composedState{}, last: map[string]Pushed{}}
 	if in.rejections, err = ReadRejections(ctx, q); err != nil {
+		return err
+	}
+	for _, f := range all { // the manifests suffice to compare volumes
+		in.composed[f.Name] = &composedState{declaration: schema.Declaration{Modules: f.Composed}}
+		in.last[f.Name] = Pushed{State: splice.State{Declaration: schema.Declaration{Node: f.Name, Modules: f.PushedModules}}, Report: f.report}
+	}
+	if in.leftVolumes, err = in.findLeftVolumes(ctx, q); err != nil {
 		return err
 	}
 	mayBeHeld := func(module string) bool { return in.rejections[module] != nil || in.linked[module].Reason != "" }
 	suspects := map[string]*nodeStatus{}
 	for i, f := range all {
-		if f.hasUnpushedChanges() && (len(f.Reconfigured) > 0 || slices.ContainsFunc(f.behindModules(), mayBeHeld)) {
+		if f.hasUnpushedChanges() && (len(f.Reconfigured)+len(in.leftVolumes[f.Name]) > 0 || slices.ContainsFunc(f.behindModules(), mayBeHeld)) {
 			suspects[f.Name] = &all[i]
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -56,9 +55,6 @@ func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Meth
 	if len(snap.modules) == 0 {
 		return d, unknownModuleError(in.Module)
 	}
-	if err := addVolumeHolds(ctx, c.Store, snap.replicas.nodes, in.Module); err != nil {
-		return d, err
-	}
 	d.module, d.summary, d.last = snap.modules[0], snap.summarize(snap.modules[0]), snap.builds[in.Module]
 	if d.commits, err = builds.Commits(ctx, c.Store, []string{d.module.Commit, d.module.BuiltFrom}); err != nil {
 		return d, err
@@ -81,9 +77,6 @@ func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Meth
 		if nodes, err = delivery.Observe(ctx, c.Store, delivery.NodeFilter{Names: []string{in.Node}, Scope: c.Scope}, c.Clock.Now()); err != nil {
 			return d, err
 		}
-		if err := addVolumeHolds(ctx, c.Store, nodes, in.Module); err != nil {
-			return d, err
-		}
 	}
 	for _, node := range nodes {
 		on := node.On(in.Module)
@@ -100,34 +93,6 @@ func (s *statusService) loadModuleDetails(ctx context.Context, c *extension.Meth
 		err = api.NoNode(in.Node)
 	}
 	return d, err
-}
-
-// addVolumeHolds marks a module as held back on the nodes where its pending manifest would leave a volume behind. Such holds
-// are not stored, because only planning finds them.
-func addVolumeHolds(ctx context.Context, q extension.Queryer, nodes []delivery.ObservedNode, module string) error {
-	pending := map[string]*api.NodeModule{}
-	for i := range nodes {
-		if on := nodes[i].On(module); on != nil && on.Declared != "" && on.Declared != on.Told {
-			pending[nodes[i].Name] = on
-		}
-	}
-	if len(pending) == 0 {
-		return nil
-	}
-	pushed, err := delivery.ReadPushedToAll(ctx, q, slices.Collect(maps.Keys(pending)))
-	if err != nil {
-		return err
-	}
-	for node, on := range pending {
-		held, _, err := delivery.CheckVolumes(ctx, q, pushed[node], module, on.Declared)
-		if err != nil {
-			return err
-		}
-		if held != nil {
-			on.Blocked = append(on.Blocked, *held)
-		}
-	}
-	return nil
 }
 
 // nameCommit returns hash, or the commit of its checkout if it is a snapshot.
