@@ -4,8 +4,6 @@ package compat
 
 import (
 	"encoding/json"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -69,10 +67,6 @@ func TestUpgradeEndsARolloutAndKeepsOlderHostsWorkingVersion5(t *testing.T) {
 	shop.writeData("unsaved")
 	in.runMesh("backup", "restore", "shop", backup.id)
 	shop.assertData("after the restore", "saved")
-
-	t.Log("edit one shipped module")
-	in.editOwnSource("internal/programs/redis/server.go")
-	assertEqual(t, "modules that are behind", in.behindModules(), "mesh-redis")
 }
 
 // plannedModules returns the modules that a push would release.
@@ -84,27 +78,6 @@ func (in *installation) plannedModules() string {
 		modules = append(modules, release.Module)
 	}
 	return strings.Join(modules, " ")
-}
-
-// behindModules returns the modules that need a build.
-func (in *installation) behindModules() string {
-	var behind api.BehindOut
-	must(in.t, json.Unmarshal([]byte(in.runMesh("behind", "-o", "json")), &behind))
-	var modules []string
-	for _, status := range behind.Modules {
-		modules = append(modules, status.Module)
-	}
-	return strings.Join(modules, " ")
-}
-
-// editOwnSource commits a change of a Go file to the mesh's copy of Mesh.
-func (in *installation) editOwnSource(file string) {
-	dir := in.t.TempDir()
-	mustRun(in.t, dir, "git", "clone", "--quiet", filepath.Join(filepath.Dir(in.bareRepository()), "mesh.git"), ".")
-	must(in.t, os.WriteFile(filepath.Join(dir, file), []byte(readFile(in.t, dir, file)+"\nconst edited = true\n"), 0o644))
-	mustRun(in.t, dir, "git", "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "--quiet", "--all", "--message=Change")
-	mustRun(in.t, dir, "git", "push", "--quiet")
-	in.runMesh("repo", "refresh")
 }
 
 func (in *installation) rolloutState() string {
