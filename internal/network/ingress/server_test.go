@@ -109,7 +109,7 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 
 // The client has chosen its connection to the predecessor, and opens the stream only after that has asked it to go away.
 func TestHandoverBeforeAStreamOpensFailsNoRequest(t *testing.T) {
-	n := startMesh(t, 1)[0]
+	n := startMesh(t, 1, func(c *Config) { c.timeouts.quiet = 2 * time.Second })[0] // the client needs time to read the GOAWAY
 	n.deploy(reply("ok"))
 	client := n.client(true)
 	expect(t, "first response", post(client, "1"), "200 ok1")
