@@ -25,7 +25,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -262,11 +261,12 @@ WHERE l.record > $1 AND l.record <= $2 ORDER BY l.position`, after, through)
 // chain.
 func checkRecordsMissingFromHashChain(ctx context.Context, c *extension.Context) (findings []api.Finding, err error) {
 	err = c.Transact(ctx, func(tx pgx.Tx) error {
-		unchained, err := store.Value[int](ctx, tx, "count audit records that are not yet in the hash chain", `
+		var unchained int
+		err := tx.QueryRow(ctx, `
 SELECT count(*) FROM mesh.audit_records r WHERE at < mesh.mesh_now() - $1::interval
-  AND NOT EXISTS (SELECT FROM mesh.audit_chain l WHERE l.record = r.number)`, maxUnchainedAge)
+  AND NOT EXISTS (SELECT FROM mesh.audit_chain l WHERE l.record = r.number)`, maxUnchainedAge).Scan(&unchained)
 		if err != nil {
-			return err
+			return fmt.Errorf("count audit records that are not yet in the hash chain: %w", err)
 		}
 		if unchained > 0 {
 			findings = append(findings, api.Finding{

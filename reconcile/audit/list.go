@@ -3,12 +3,12 @@ package audit
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -29,10 +29,14 @@ func listAuditRecords(ctx context.Context, c *extension.MethodContext, in api.Au
 	if in.Resource != "" {
 		resources = slices.DeleteFunc([]string{in.Resource}, hidden)
 	}
-	records, err := store.Rows(ctx, c.Tx, pgx.RowToStructByPos[api.AuditRecord], "list audit records", `
+	rows, err := c.Tx.Query(ctx, `
 SELECT number, at, caller, method, resources, outcome FROM mesh.audit_records
 WHERE number < coalesce(nullif($1::bigint, 0), 9223372036854775807) AND $2 IN ('', caller) AND ($3::text[] IS NULL OR resources && $3)
 ORDER BY number DESC LIMIT $4`, in.Before, in.Caller, resources, limit+1)
+	if err != nil {
+		return api.AuditListOut{}, fmt.Errorf("list audit records: %w", err)
+	}
+	records, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.AuditRecord])
 	if err != nil {
 		return api.AuditListOut{}, err
 	}

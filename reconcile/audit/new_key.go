@@ -6,8 +6,6 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/mesh-control/mesh/internal/store"
 )
 
 // SignAgain signs the checkpoints that are valid for the old key with the new one, so that the old key can forge no record from
@@ -32,7 +30,11 @@ func SignAgain(ctx context.Context, tx pgx.Tx, old, key ed25519.PrivateKey) erro
 	if err != nil {
 		return fmt.Errorf("read the audit log's checkpoints: %w", err)
 	}
-	return store.Exec(ctx, tx, "sign the audit log's checkpoints again", `
+	_, err = tx.Exec(ctx, `
 UPDATE mesh.audit_checkpoints c SET seal = signed.seal FROM unnest($1::bigint[], $2::bytea[]) AS signed (position, seal)
 WHERE c.position = signed.position`, positions, signatures)
+	if err != nil {
+		return fmt.Errorf("sign the audit log's checkpoints again: %w", err)
+	}
+	return nil
 }

@@ -1,12 +1,10 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -68,15 +66,8 @@ func ReadRunning(ctx context.Context, q inventory.Queryer, last Pushed, module s
 	if outcome, _ := last.Outcome(module); outcome != api.NodeRolledBack {
 		return last.State, nil
 	}
-	var applied splice.State
-	err := q.QueryRow(ctx, `
-SELECT body, coalesce(assignments, '[]') FROM mesh.declarations WHERE node = $1 AND outcome = 'applied' AND body->'modules' ? $2
-ORDER BY epoch DESC, generation DESC LIMIT 1`, last.Node, module).Scan(&applied.Declaration, &applied.Assignments)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return last.State, nil
-	}
-	if err != nil {
-		return applied, fmt.Errorf("read the version of module %s that node %s last applied: %w", module, last.Node, err)
-	}
-	return applied, nil
+	applied, err := store.Value[*splice.State](ctx, q, "read the version of module "+module+" that node "+last.Node+" last applied", `
+SELECT (SELECT body || jsonb_build_object('assignments', coalesce(assignments, '[]')) FROM mesh.declarations
+  WHERE node = $1 AND outcome = 'applied' AND body->'modules' ? $2 ORDER BY epoch DESC, generation DESC LIMIT 1)`, last.Node, module)
+	return *cmp.Or(applied, &last.State), err
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -43,11 +42,12 @@ func publishCheckChanges(ctx context.Context, run *extension.Run, _ string) (str
 		}
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		states, err := store.Value[map[string]checkState](ctx, tx, "read the failing checks", `
+		var states map[string]checkState
+		err := tx.QueryRow(ctx, `
 WITH last AS (DELETE FROM mesh.failing_checks RETURNING name, weight, published, published_at)
-SELECT coalesce(jsonb_object_agg(name, to_jsonb(last)), '{}') FROM last`)
+SELECT coalesce(jsonb_object_agg(name, to_jsonb(last)), '{}') FROM last`).Scan(&states)
 		if err != nil {
-			return err
+			return fmt.Errorf("read the failing checks: %w", err)
 		}
 		if report.Findings == nil { // no check has run
 			return nil

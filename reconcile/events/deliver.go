@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -47,11 +46,15 @@ type delivery struct {
 func (e *events) deliverEvents(ctx context.Context, run *extension.Run, key string) (string, error) {
 	if key == periodicKey {
 		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-			webhooks, err := store.Rows(ctx, tx, pgx.RowTo[string], "list webhooks that have events ready to send", `
+			rows, err := tx.Query(ctx, `
 SELECT id FROM mesh.webhooks w WHERE `+isDue+`
 AND EXISTS (SELECT FROM mesh.webhook_deliveries WHERE webhook = w.id AND NOT dead AND `+isDue+`)`)
 			if err != nil {
-				return err
+				return fmt.Errorf("list webhooks that have events ready to send: %w", err)
+			}
+			webhooks, err := pgx.CollectRows(rows, pgx.RowTo[string])
+			if err != nil {
+				return fmt.Errorf("list webhooks with due events: %w", err)
 			}
 			return run.Work.EnqueueMany(ctx, tx, workDeliver, webhooks)
 		})

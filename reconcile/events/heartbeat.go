@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -39,8 +38,10 @@ func sendAndRecordHeartbeat(ctx context.Context, run *extension.Run, to receiver
 		problem = fmt.Sprintf("%.500s", plainText(err.Error()))
 	}
 	return run.Tx(ctx, func(tx pgx.Tx) error {
-		return store.Exec(ctx, tx, "record the heartbeat of webhook "+to.ID,
-			`UPDATE mesh.webhooks SET problem = $2 WHERE id = $1 AND problem <> $2`, to.ID, problem)
+		if _, err := tx.Exec(ctx, `UPDATE mesh.webhooks SET problem = $2 WHERE id = $1 AND problem <> $2`, to.ID, problem); err != nil {
+			return fmt.Errorf("record the heartbeat of webhook %s: %w", to.ID, err)
+		}
+		return nil
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -29,6 +28,10 @@ SELECT jsonb_agg(to_jsonb(e) - 'version'), array_agg(version::text) FROM (
 
 // WebhooksAddedBy returns the sorted webhooks of the operator. Each has only its ID, format and URL.
 func (port) WebhooksAddedBy(ctx context.Context, q extension.Queryer, operator string) (webhooks []api.Webhook, _ error) {
-	return store.Value[[]api.Webhook](ctx, q, "list the operator's webhooks", `
-SELECT jsonb_agg(jsonb_build_object('id', id, 'format', format, 'url', url) ORDER BY id) FROM mesh.webhooks WHERE created_by = $1`, operator)
+	err := q.QueryRow(ctx, `
+SELECT jsonb_agg(jsonb_build_object('id', id, 'format', format, 'url', url) ORDER BY id) FROM mesh.webhooks WHERE created_by = $1`, operator).Scan(&webhooks)
+	if err != nil {
+		return nil, fmt.Errorf("list the operator's webhooks: %w", err)
+	}
+	return webhooks, nil
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -191,9 +190,13 @@ func webhookPayload(e api.Event) map[string]any {
 // year, such as those of removed modules.
 func (e *events) pruneDeadLetters(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		return store.Exec(ctx, tx, "delete old webhook events that could not be delivered", `
+		_, err := tx.Exec(ctx, `
 WITH abandoned AS (DELETE FROM mesh.webhook_problems WHERE sent < mesh.mesh_now() - interval '1 year')
 DELETE FROM mesh.webhook_deliveries WHERE dead AND since < mesh.mesh_now() - $1::interval`, e.config.Retention)
+		if err != nil {
+			return fmt.Errorf("delete old webhook events that could not be delivered: %w", err)
+		}
+		return nil
 	})
 }
 

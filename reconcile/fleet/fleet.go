@@ -14,7 +14,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -66,8 +65,15 @@ func New(interval time.Duration) extension.Extension {
 }
 
 func readDrift(ctx context.Context, tx pgx.Tx) ([]api.Drift, error) {
-	return store.Rows(ctx, tx, pgx.RowToStructByPos[api.Drift], "list nodes that have drifted from their declarations",
-		`SELECT node, what, since FROM mesh.fleet_drift ORDER BY node`)
+	rows, err := tx.Query(ctx, `SELECT node, what, since FROM mesh.fleet_drift ORDER BY node`)
+	if err != nil {
+		return nil, fmt.Errorf("list nodes that have drifted from their declarations: %w", err)
+	}
+	drift, err := pgx.CollectRows(rows, pgx.RowToStructByPos[api.Drift])
+	if err != nil {
+		return nil, fmt.Errorf("list nodes that have drifted from their declarations: %w", err)
+	}
+	return drift, nil
 }
 
 // detectDrift checks every node for drift, and publishes an event for each node whose drift status has

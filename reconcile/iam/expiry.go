@@ -7,7 +7,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -23,15 +22,19 @@ const (
 // checkTokenExpiry reports the tokens that expire soon or have expired. It omits members and the installer's identity, whose
 // expiry moves with each use.
 func checkTokenExpiry(ctx context.Context, c *extension.Context) (findings []api.Finding, _ error) {
-	tokens, err := store.Rows(ctx, c.Store, pgx.RowToStructByPos[struct {
-		Operator        string
-		Issued, Expires time.Time
-	}], "list the tokens that expire", `
+	rows, err := c.Store.Query(ctx, `
 SELECT name, coalesce(renewed, created), expires FROM mesh.operators
 WHERE expires IS NOT NULL AND (actions = '{}' OR renewed IS NOT NULL) AND name NOT IN (SELECT operator FROM mesh.group_members)
 ORDER BY expires DESC, name`)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("list the tokens that expire: %w", err)
+	}
+	tokens, err := pgx.CollectRows(rows, pgx.RowToStructByPos[struct {
+		Operator        string
+		Issued, Expires time.Time
+	}])
+	if err != nil {
+		return nil, fmt.Errorf("list the tokens that expire: %w", err)
 	}
 	for _, token := range tokens {
 		lifetime := token.Expires.Sub(token.Issued).Round(day)

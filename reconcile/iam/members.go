@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -61,10 +60,14 @@ func deriveGrants(ctx context.Context, tx pgx.Tx, members []string) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.grants WHERE operator = ANY ($1)`, members); err != nil {
 		return fmt.Errorf("clear the roles of group members: %w", err)
 	}
-	return store.Exec(ctx, tx, "grant roles to group members", `
+	_, err := tx.Exec(ctx, `
 INSERT INTO mesh.grants (operator, role, scope, granted_by)
 SELECT m.operator, g.role, g.scope, g.granted_by FROM mesh.group_members m JOIN mesh.group_grants g ON g.group_name = ANY (m.groups)
 WHERE m.operator = ANY ($1) ON CONFLICT DO NOTHING`, members)
+	if err != nil {
+		return fmt.Errorf("grant roles to group members: %w", err)
+	}
+	return nil
 }
 
 // RemoveMember removes the named operator if [PutMember] created it.

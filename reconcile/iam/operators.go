@@ -12,7 +12,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -88,7 +87,10 @@ func (i *iam) addOperator(ctx context.Context, c *extension.MethodContext, in ap
 // lockGrants serialises changes to operators, grants and roles. Otherwise two transactions could each remove
 // one of the last two administrators, or one could grant a role that the other removes.
 func lockGrants(ctx context.Context, tx pgx.Tx) error {
-	return store.Exec(ctx, tx, "lock the table of role grants", `LOCK TABLE mesh.grants IN SHARE ROW EXCLUSIVE MODE`)
+	if _, err := tx.Exec(ctx, `LOCK TABLE mesh.grants IN SHARE ROW EXCLUSIVE MODE`); err != nil {
+		return fmt.Errorf("lock the table of role grants: %w", err)
+	}
+	return nil
 }
 
 func newOperatorToken(c *extension.MethodContext, name string, days int) api.OperatorToken {
@@ -212,9 +214,12 @@ func (i *iam) grantRoleToOperator(ctx context.Context, c *extension.MethodContex
 	if err := checkNewGrant(ctx, c, grant); err != nil {
 		return err
 	}
-	return store.Exec(ctx, c.Tx, "grant role "+grant.String()+" to operator "+operator,
-		`INSERT INTO mesh.grants (operator, role, scope, granted_by) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
+	_, err := c.Tx.Exec(ctx, `INSERT INTO mesh.grants (operator, role, scope, granted_by) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING`,
 		operator, grant.Role, grant.Scope, c.Caller.Name)
+	if err != nil {
+		return fmt.Errorf("grant role %s to operator %s: %w", grant, operator, err)
+	}
+	return nil
 }
 
 func validateGrantScope(types []string, scope string) *api.Error {
@@ -275,12 +280,13 @@ func (i *iam) revokeRole(ctx context.Context, c *extension.MethodContext, in api
 
 // requireRemainingAdmin returns an error unless an administrator with a non-expiring token remains.
 func requireRemainingAdmin(ctx context.Context, tx pgx.Tx) error {
-	exists, err := store.Value[bool](ctx, tx, "check that the mesh would still have an administrator", `
+	var exists bool
+	err := tx.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM mesh.operators o WHERE o.expires IS NULL AND ('mesh:*:*' = ANY (o.actions)
   OR EXISTS (SELECT FROM mesh.grants g LEFT JOIN mesh.roles r ON r.name = g.role
-    WHERE g.operator = o.name AND g.scope = '' AND (g.role = 'admin' OR 'mesh:*:*' = ANY (r.actions)))))`)
+    WHERE g.operator = o.name AND g.scope = '' AND (g.role = 'admin' OR 'mesh:*:*' = ANY (r.actions)))))`).Scan(&exists)
 	if err != nil {
-		return err
+		return fmt.Errorf("check that the mesh would still have an administrator: %w", err)
 	}
 	if !exists {
 		return &api.Error{

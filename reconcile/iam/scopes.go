@@ -2,12 +2,12 @@ package iam
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -99,16 +99,23 @@ func (i *iam) listEnvironmentModules(ctx context.Context, selector string) (modu
 // [extension.Projected.Pending], or whose tenant is suspended or deleted.
 func listTenantOrLabel(ctx context.Context, q queryer, kind, value string) ([]extension.Resource, error) {
 	key, want, _ := strings.Cut(value, "=")
-	return store.Rows(ctx, q, pgx.RowToStructByPos[extension.Resource], "list the resources of "+kind+"/"+value, `
+	rows, err := q.Query(ctx, `
 SELECT r.type, r.id FROM (
   SELECT type, id, CASE type WHEN 'tenant' THEN id ELSE tenant END AS tenant, labels FROM mesh.authz_projection WHERE NOT pending
   UNION SELECT 'tenant', $2, $2, '{}' WHERE $1 = 'tenant') AS r
 WHERE CASE $1 WHEN 'tenant' THEN r.tenant = $2 ELSE $4 <> '' AND r.labels->>$3::text = $4 END
   AND NOT EXISTS (SELECT FROM mesh.authz_projection t WHERE t.type = 'tenant' AND t.id = r.tenant AND t.pending)`, kind, value, key, want)
+	if err != nil {
+		return nil, fmt.Errorf("list the resources of %s/%s: %w", kind, value, err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[extension.Resource])
 }
 
 // Grants implements [extension.ScopedIAM].
 func (i *iam) Grants(ctx context.Context, operator string) ([]api.Grant, error) {
-	return store.Rows(ctx, i.store, pgx.RowToStructByPos[api.Grant], "list the roles granted to operator "+operator,
-		`SELECT role, scope FROM mesh.grants WHERE operator = $1 ORDER BY role, scope`, operator)
+	rows, err := i.store.Query(ctx, `SELECT role, scope FROM mesh.grants WHERE operator = $1 ORDER BY role, scope`, operator)
+	if err != nil {
+		return nil, fmt.Errorf("list the roles granted to operator %s: %w", operator, err)
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[api.Grant])
 }

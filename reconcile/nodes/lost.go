@@ -2,9 +2,9 @@ package nodes
 
 import (
 	"context"
+	"fmt"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -31,21 +31,28 @@ func Late(ctx context.Context, q extension.Queryer) (names []string, err error) 
 }
 
 func silentFor(ctx context.Context, q extension.Queryer, duration time.Duration) (names []string, err error) {
-	return store.Value[[]string](ctx, q, "list unreachable nodes",
-		`SELECT ARRAY(SELECT node FROM mesh.node_health WHERE heard < mesh.mesh_now() - $1::interval ORDER BY node)`,
-		duration)
+	err = q.QueryRow(ctx, `SELECT ARRAY(SELECT node FROM mesh.node_health WHERE heard < mesh.mesh_now() - $1::interval ORDER BY node)`,
+		duration).Scan(&names)
+	if err != nil {
+		return nil, fmt.Errorf("list unreachable nodes: %w", err)
+	}
+	return names, nil
 }
 
 // Lost returns the unreachable nodes whose silence cannot be blamed on the broker or the controller. At least half
 // of all nodes must be reporting steadily, and must have reported after the lost node was overdue. Nodes that must rejoin
 // because the mesh has new keys do not count: they cannot report, but their modules still run.
 func Lost(ctx context.Context, q extension.Queryer) (names []string, err error) {
-	return store.Value[[]string](ctx, q, "list lost nodes", `
+	err = q.QueryRow(ctx, `
 WITH health AS (SELECT * FROM mesh.node_health WHERE node NOT IN (SELECT name FROM mesh.nodes WHERE awaits_rejoin))
 SELECT ARRAY(
   SELECT node FROM health WHERE heard < mesh.mesh_now() - $1::interval AND heard + $2::interval < (
     SELECT heard FROM health
     WHERE heard > mesh.mesh_now() - $2::interval AND (resumed_at IS NULL OR resumed_at < mesh.mesh_now() - $3::interval)
     ORDER BY heard DESC LIMIT 1 OFFSET (SELECT (count(*) - 1) / 2 FROM health))
-  ORDER BY node)`, api.UnreachableAfter, reportOverdue, reconnectGrace)
+  ORDER BY node)`, api.UnreachableAfter, reportOverdue, reconnectGrace).Scan(&names)
+	if err != nil {
+		return nil, fmt.Errorf("list lost nodes: %w", err)
+	}
+	return names, nil
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
@@ -120,11 +119,15 @@ DELETE FROM mesh.node_health h WHERE NOT EXISTS (SELECT FROM mesh.nodes n WHERE 
 		if err != nil {
 			return fmt.Errorf("delete health records for removed nodes: %w", err)
 		}
-		silent, err := store.Rows(ctx, tx, pgx.RowTo[string], "mark nodes that stopped reporting as silent", `
+		rows, err := tx.Query(ctx, `
 UPDATE mesh.node_health SET silent = true, silent_since = mesh.mesh_now()
   WHERE NOT silent AND heard < mesh.mesh_now() - $1::interval RETURNING node`, api.SilentAfter)
 		if err != nil {
-			return err
+			return fmt.Errorf("mark nodes that stopped reporting as silent: %w", err)
+		}
+		silent, err := pgx.CollectRows(rows, pgx.RowTo[string])
+		if err != nil {
+			return fmt.Errorf("mark nodes that stopped reporting as silent: %w", err)
 		}
 		// The scheduler moves modules off a node that has not reported for a while. But if most nodes stop
 		// reporting, the control plane is probably at fault. In that case, reset silent_since so that nothing

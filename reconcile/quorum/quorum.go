@@ -18,7 +18,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -221,10 +220,13 @@ func (q *quorum) abortBatch(ctx context.Context, tx pgx.Tx, batch api.Batch, sta
 
 func (q *quorum) expireBatches(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		ids, err := store.Rows(ctx, tx, pgx.RowTo[string], "list command batches that were not approved in time",
-			`SELECT id FROM mesh.command_batches WHERE state = 'pending' AND not_after <= mesh.mesh_now() ORDER BY id FOR UPDATE`)
+		rows, err := tx.Query(ctx, `SELECT id FROM mesh.command_batches WHERE state = 'pending' AND not_after <= mesh.mesh_now() ORDER BY id FOR UPDATE`)
 		if err != nil {
-			return err
+			return fmt.Errorf("list command batches that were not approved in time: %w", err)
+		}
+		ids, err := pgx.CollectRows(rows, pgx.RowTo[string])
+		if err != nil {
+			return fmt.Errorf("list command batches that were not approved in time: %w", err)
 		}
 		for _, id := range ids {
 			batch, err := lockBatch(ctx, tx, id)

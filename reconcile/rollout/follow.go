@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -17,11 +16,12 @@ import (
 // followPushes copies the progress of the unfinished rollouts' pushes, once a second for as long as there are any.
 func followPushes(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	// An earlier release has started a push for each wave, and noted it with the nodes.
-	pushes, err := store.Value[map[string]int64](ctx, run.Store, "list unfinished rollouts", `
+	var pushes map[string]int64
+	err := run.Store.QueryRow(ctx, `
 SELECT jsonb_object_agg(id, greatest(push, (SELECT max(release) FROM mesh.rollout_nodes WHERE rollout = r.id AND state = 'pushed')))
-FROM mesh.rollouts r WHERE state = 'running' OR push <> 0`)
+FROM mesh.rollouts r WHERE state = 'running' OR push <> 0`).Scan(&pushes)
 	if err != nil {
-		return "", err
+		return "", fmt.Errorf("list unfinished rollouts: %w", err)
 	}
 	if len(pushes) == 0 {
 		return extension.Done, nil
@@ -120,8 +120,10 @@ FROM mesh.rollouts WHERE id = $1`, id).Scan(&in.By, &resumedBy, &in.WaveSoak, &i
 	if err != nil {
 		return err
 	}
-	return store.Exec(ctx, tx, "record the push of rollout "+id,
-		`UPDATE mesh.rollouts SET push = $2::text::bigint, resumed_by = '' WHERE id = $1`, id, push)
+	if _, err := tx.Exec(ctx, `UPDATE mesh.rollouts SET push = $2::text::bigint, resumed_by = '' WHERE id = $1`, id, push); err != nil {
+		return fmt.Errorf("record the push of rollout %s: %w", id, err)
+	}
+	return nil
 }
 
 // pausePush has a rollout's push end after its current wave.

@@ -18,7 +18,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -27,8 +26,7 @@ import (
 //go:embed migrations/*.sql
 var migrations embed.FS
 
-// workKind is the name of the rollout reconciler, and periodicKey is the work queue key of its periodic runs.
-// The reconciler ignores the key and always processes all rollouts.
+// workKind names the reconciler, whose only key stands for all rollouts.
 const (
 	workKind    = "rollout"
 	periodicKey = "all"
@@ -81,7 +79,7 @@ func findPausedRollouts(ctx context.Context, c *extension.Context) (findings []a
 }
 
 func publishEvent(ctx context.Context, c *extension.Context, tx pgx.Tx, id, event string, data map[string]string) error {
-	return c.Events.Publish(ctx, tx, extension.Event{Type: "rollout." + event, Subject: extension.Resource{Type: "rollout", ID: id}, Data: data})
+	return c.Events.Publish(ctx, tx, extension.Event{Type: event, Subject: extension.Resource{Type: "rollout", ID: id}, Data: data})
 }
 
 func startRollout(ctx context.Context, c *extension.MethodContext, in api.RolloutStartIn) (api.Rollout, error) {
@@ -122,7 +120,7 @@ SELECT $1, n.node, (n.place - 1) / $4 + 1, $3::jsonb->>n.node, $5 FROM unnest($2
 	if err != nil {
 		return api.Rollout{}, fmt.Errorf("add nodes to the new rollout: %w", err)
 	}
-	if err := publishEvent(ctx, c.Context, c.Tx, id, "started", map[string]string{"by": c.Caller.Name}); err != nil {
+	if err := publishEvent(ctx, c.Context, c.Tx, id, "rollout.started", map[string]string{"by": c.Caller.Name}); err != nil {
 		return api.Rollout{}, err
 	}
 	if err := continueRollout(ctx, c.Context, c.Tx, id, false); err != nil {
@@ -186,7 +184,7 @@ func setRolloutState(ctx context.Context, c *extension.Context, tx pgx.Tx, id, s
 	if state == api.RolloutRunning {
 		event = "resumed"
 	}
-	return publishEvent(ctx, c, tx, id, event, map[string]string{"message": message})
+	return publishEvent(ctx, c, tx, id, "rollout."+event, map[string]string{"message": message})
 }
 
 // lockRollout reads a rollout and locks it until the transaction ends.
@@ -205,15 +203,17 @@ func lockRollout(ctx context.Context, tx pgx.Tx, id string) (api.Rollout, error)
 }
 
 func queryRollouts(ctx context.Context, q extension.Queryer, where string, args ...any) ([]api.Rollout, error) {
-	return store.Rows(ctx, q, scanRollout, "read rollouts", `
+	rows, err := q.Query(ctx, `
 SELECT id, by, state, message, soak, created, (SELECT jsonb_agg(jsonb_build_object(
   'node', n.node, 'wave', n.wave, 'hash', n.hash, 'state', n.state, 'generation', n.generation, 'since', n.since) ORDER BY n.wave, n.node)
   FROM mesh.rollout_nodes n WHERE n.rollout = r.id) FROM mesh.rollouts r `+where, args...)
-}
-
-func scanRollout(row pgx.CollectableRow) (r api.Rollout, _ error) {
-	var soak time.Duration
-	err := row.Scan(&r.ID, &r.By, &r.State, &r.Message, &soak, &r.Created, &r.Nodes)
-	r.Soak = int(soak.Seconds())
-	return r, err
+	if err != nil {
+		return nil, fmt.Errorf("read rollouts: %w", err)
+	}
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (r api.Rollout, _ error) {
+		var soak time.Duration
+		err := row.Scan(&r.ID, &r.By, &r.State, &r.Message, &soak, &r.Created, &r.Nodes)
+		r.Soak = int(soak.Seconds())
+		return r, err
+	})
 }

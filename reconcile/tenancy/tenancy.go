@@ -19,7 +19,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -214,10 +213,13 @@ func deleteTenant(ctx context.Context, c *extension.MethodContext, in api.Tenant
 func tearDownTenant(ctx context.Context, run *extension.Run, key string) (string, error) {
 	if key == sweepKey {
 		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-			unfinished, err := store.Rows(ctx, tx, pgx.RowTo[string], "list deleted tenants",
-				`SELECT $1 || tenant FROM mesh.mesh_tenant_states WHERE state = 'deleted' AND teardown_done_at IS NULL`, tenantKeyPrefix)
+			rows, err := tx.Query(ctx, `SELECT $1 || tenant FROM mesh.mesh_tenant_states WHERE state = 'deleted' AND teardown_done_at IS NULL`, tenantKeyPrefix)
 			if err != nil {
-				return err
+				return fmt.Errorf("list deleted tenants: %w", err)
+			}
+			unfinished, err := pgx.CollectRows(rows, pgx.RowTo[string])
+			if err != nil {
+				return fmt.Errorf("list deleted tenants: %w", err)
 			}
 			return run.Work.EnqueueMany(ctx, tx, reconcilerName, unfinished)
 		})
