@@ -201,6 +201,9 @@ func composeAgainstLastPush(ctx context.Context, tx pgx.Tx, input compose.Input)
 
 // NodesWithBlockedModules returns those of the nodes whose composition depends on their last push.
 func NodesWithBlockedModules(ctx context.Context, q inventory.Queryer, nodes []string) (blocked []string, err error) {
+	if len(nodes) == 0 {
+		return nil, nil
+	}
 	return store.Value[[]string](ctx, q, "list the nodes that hold a module back",
 		`SELECT ARRAY(SELECT node FROM mesh.node_state WHERE node IN (SELECT unnest($1::text[])) AND blocked <> '[]')`, nodes)
 }

@@ -69,5 +69,8 @@ func ReadRunning(ctx context.Context, q inventory.Queryer, last Pushed, module s
 	applied, err := store.Value[*splice.State](ctx, q, "read the version of module "+module+" that node "+last.Node+" last applied", `
 SELECT (SELECT body || jsonb_build_object('assignments', coalesce(assignments, '[]')) FROM mesh.declarations
   WHERE node = $1 AND outcome = 'applied' AND body->'modules' ? $2 ORDER BY epoch DESC, generation DESC LIMIT 1)`, last.Node, module)
-	return *cmp.Or(applied, &last.State), err
+	if err != nil {
+		return splice.State{}, err
+	}
+	return *cmp.Or(applied, &last.State), nil
 }
