@@ -3,37 +3,9 @@
 package release
 
 import (
-	"cmp"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"runtime"
 	"strings"
-	"sync"
 	"testing"
-
-	"github.com/mesh-control/mesh/internal/test/testenv"
 )
-
-// previousVariable is like testenv.ReleaseVariable, for the last release whose package had all files.
-const previousVariable = "MESH_TEST_PREVIOUS_RELEASE"
-
-var previousReleaseLock sync.Mutex
-
-// installPreviousRelease installs the packages of [testenv.Version3], and leaves them in /srv. They are built once, in the cached checkout.
-func (m machine) installPreviousRelease() {
-	m.t.Helper()
-	previousReleaseLock.Lock()
-	defer previousReleaseLock.Unlock()
-	checkout := testenv.ReleasedCheckout(m.t, testenv.Version3)
-	release := cmp.Or(os.Getenv(previousVariable), filepath.Join(checkout, "dist"))
-	if _, err := os.Stat(filepath.Join(release, "SHA256SUMS")); err != nil {
-		_, err = testenv.FindOrBuildRelease(m.t.Context(), previousVariable, checkout, checkout)
-		must(m.t, err)
-	}
-	must(m.t, run(exec.CommandContext(m.t.Context(), "sh", "-ec", `cp "$0"/mesh_*_$1.deb "$0"/mesh-genesis_*_$1.deb "$2"`, release, runtime.GOARCH, m.Path("/srv"))))
-	m.shell("dpkg --install /srv/mesh_*.deb /srv/mesh-genesis_*.deb")
-}
 
 func TestAirGappedMeshUpgradesFromCompletePackageWithoutCompiling(t *testing.T) {
 	t.Parallel()
