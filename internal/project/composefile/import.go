@@ -119,7 +119,7 @@ func newConverter(p *project) *converter {
 // howToEnable returns the remedy that enables a Compose profile.
 func (p *project) howToEnable(profile string) string {
 	if p.source != nil {
-		return `set "COMPOSE_PROFILES": "` + profile + `" in compose.variables of module.json`
+		return `set "COMPOSE_PROFILES": "` + profile + `" in compose.variables of module.json, or in .env before the first launch`
 	}
 	return "pass --profile " + profile
 }

@@ -158,8 +158,17 @@ func (o launchOptions) describePlacement() (text string) {
 
 // explainComposeNeeds adds notes on the missing variables and grants. Unless this is a dry run, it fails if a grant is lacking.
 func explainComposeNeeds(plan *launch.Plan, dryRun bool) error {
-	if len(plan.Missing) > 0 {
-		plan.AddDecisions("required, but not set: " + strings.Join(plan.Missing, ", ") + "; add them to .env, or to a file for --env-file")
+	var variables []string
+	for _, name := range plan.Missing {
+		if strings.HasPrefix(name, schema.ConfigFilePrefix) {
+			plan.AddDecisions("a file that the Compose file mounts is missing; create it, or store its content with " +
+				compose.SetConfigCommand(plan.Module.Name, []string{name}))
+		} else {
+			variables = append(variables, name)
+		}
+	}
+	if len(variables) > 0 {
+		plan.AddDecisions("required, but not set: " + strings.Join(variables, ", ") + "; add them to .env, or to a file for --env-file")
 	}
 	if len(plan.Lacking) == 0 {
 		return nil
