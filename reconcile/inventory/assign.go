@@ -359,6 +359,9 @@ func unassignModule(ctx context.Context, c *extension.Context, tx pgx.Tx, in api
 	if err != nil {
 		return api.UnassignOut{}, err
 	}
+	if err := recordLastHome(ctx, tx, in); err != nil {
+		return api.UnassignOut{}, err
+	}
 	return unassignWithUnusedDependencies(ctx, c, tx, in)
 }
 

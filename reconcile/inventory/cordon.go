@@ -133,7 +133,11 @@ func drainNode(ctx context.Context, c *extension.Context, tx pgx.Tx, caller stri
 	})
 	remove := make([]api.UnassignIn, 0, len(removable))
 	for _, module := range removable {
-		remove = append(remove, api.UnassignIn{Module: module, Node: in.Node})
+		removal := api.UnassignIn{Module: module, Node: in.Node}
+		if err := recordLastHome(ctx, tx, removal); err != nil {
+			return plan, err
+		}
+		remove = append(remove, removal)
 	}
 	// Save the drained assignments so that uncordoning can restore them. Skip unpinned dependencies (origin
 	// 'brought'), because Mesh adds those again automatically.

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/api"
 )
 
 // RecordHomes stores the nodes on which a module has data, so that the scheduler returns it there. The caller is about to
@@ -29,6 +30,19 @@ func RecordHomes(ctx context.Context, tx pgx.Tx, module string) error {
 		}
 	}
 	return nil
+}
+
+// recordLastHome calls [RecordHomes] if the caller is about to remove a module's only assignment. The next deploy would
+// otherwise choose any node, and start there without the data.
+func recordLastHome(ctx context.Context, tx pgx.Tx, removal api.UnassignIn) error {
+	assignments, err := AssignmentsTo(ctx, tx, removal.Module)
+	if err != nil {
+		return err
+	}
+	if len(assignments) != 1 || assignments[0].Node != removal.Node {
+		return nil
+	}
+	return RecordHomes(ctx, tx, removal.Module)
 }
 
 // Homes returns the recorded nodes to which a module has not returned yet.
