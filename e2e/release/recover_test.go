@@ -71,6 +71,7 @@ func TestRecoverLostFirstMachine(t *testing.T) {
 		m.shell(`. /srv/mesh/addresses.sh; git clone -q "$repositories/notes.git" /srv/apps/notes`)
 		notes.push(m, "2")
 		t.Log(m.shell("mesh deploy notes --yes; mesh backup run notes"))
+		recordsApp{"later", snapshot, "", 8089}.launch(m, m, "n1") // on the git server's new address
 	})
 	t.Run("S3", func(t *testing.T) {
 		m := lost.newMachine(t, "m5", "alone")
