@@ -228,6 +228,33 @@ JOIN (SELECT DISTINCT ON (node) node, generation, hash FROM mesh.declarations OR
 	}
 }
 
+func TestRestoreFromAFileGrantsNoApplicationADatabase(t *testing.T) {
+	m, _ := meshWithDatabase(t, sharingProvider)
+	key := m.enableBackups()
+	file := m.writeBackup()
+	m.Stop()
+
+	url, summary := loadIntoNewDatabase(t, file, key)
+	summary.Held = append(summary.Held, archive.Module{Module: "postgres"}) // as on a first node, where it also stores the mesh's data
+	in := reconcile.ResumeInput{
+		Config: m.Config, Backup: summary, Epoch: reconcile.NextEpoch(summary, time.Now()), Address: "10.0.0.9",
+		Registry: inventory.Registry{URL: "https://10.0.0.9:5000", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"},
+	}
+	in.Config.Database = url
+	first, err := reconcile.Resume(t.Context(), in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if first.Declaration.Modules["postgres"] == "" {
+		t.Errorf("modules = %v, want postgres", first.Declaration.Modules)
+	}
+	for _, r := range first.Declaration.Resources {
+		if strings.HasPrefix(r.ID, "postgres/grant.") {
+			t.Errorf("the first declaration has %s, want no grant", r.ID)
+		}
+	}
+}
+
 // A node receives more pushes after the backup is taken, so its generation is ahead of the restored database.
 // The node must still accept declarations from the restored controller, and from then on reject those from
 // the old controller.

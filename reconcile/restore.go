@@ -211,15 +211,14 @@ func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.
 			out.Blocked = append(out.Blocked, b)
 		}
 	}
-	if in.Recovers { // a grant could create an empty database, which a replica on a surviving node would serve
-		state := splice.State{Declaration: declaration}
-		state, err = state.WithGrants(splice.State{}, state.Grants(func(g schema.GrantID) bool { return !inBackup(g.Consumer) })).Arranged()
-		if err != nil {
-			return out, err
-		}
-		declaration = state.Declaration
+	// The applications' databases are not back yet. A provider would refuse their grants, which fails this declaration, or create
+	// an empty database, which a replica on a surviving node would serve.
+	state := splice.State{Declaration: declaration}
+	state, err = state.WithGrants(splice.State{}, state.Grants(func(g schema.GrantID) bool { return !inBackup(g.Consumer) })).Arranged()
+	if err != nil {
+		return out, err
 	}
-	if declaration, err = filterModules(declaration, inBackup); err != nil {
+	if declaration, err = filterModules(state.Declaration, inBackup); err != nil {
 		return out, err
 	}
 	generation, err := store.Value[int64](ctx, tx, "read the node's last pushed generation",
