@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/recovery"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -80,10 +81,10 @@ WHERE awaited -> $1::text ?| $2::text[]`, r.Module, kinds)
 
 func (a awaitedData) includes(module string) bool { return len(a[module]) > 0 }
 
-func pausedFinding(module string) api.Finding {
+func (a awaitedData) pausedFinding(module string) api.Finding {
 	return api.Finding{
 		Check: "backup.paused", Severity: extension.SeverityWarning,
 		Message: "scheduled backups of " + module + " wait for the data that was lost with its machine",
-		Fix:     fmt.Sprintf("mesh backup restore %s; or, to continue with its present data: mesh backup run %[1]s", module),
+		Fix:     moduledata.RestoreCommand(module, a[module]) + "; or, to continue with its present data: mesh backup run " + module,
 	}
 }

@@ -488,6 +488,16 @@ SELECT concat_ws(' ', (SELECT string_agg(module || '@' || node, ' ' ORDER BY mod
 	}
 }
 
+// wantFix checks how the fix of the only finding starts.
+func (m *mesh) wantFix(want string) {
+	m.t.Helper()
+	findings, err := selfCheck(m.t.Context(), m.Context())
+	m.check(err)
+	if len(findings) != 1 || !strings.HasPrefix(findings[0].Fix, want) {
+		m.t.Errorf("findings = %+v, want one with the fix %q", findings, want)
+	}
+}
+
 func (m *mesh) wantFindings(want ...string) {
 	m.t.Helper()
 	findings, err := selfCheck(m.t.Context(), m.Context())

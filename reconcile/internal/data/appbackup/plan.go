@@ -235,7 +235,7 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 		case len(assigned) == 1 && len(origins) == 1:
 			node = assigned[0]
 		default:
-			return nil, invalid("%s is not assigned to %s, where its files were; choose a node with --from %[2]s --to NODE", in.Module, part.Node)
+			return nil, unassignedOriginError(in.Module, part.Node, origins, assigned)
 		}
 		if err := p.checkMounted(in.Module, node, part); err != nil {
 			return nil, err
@@ -243,6 +243,15 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 		c.transfers = append(c.transfers, transfer{part, node})
 	}
 	return p.planChange(ctx, c)
+}
+
+// unassignedOriginError refuses to restore files from a node that the module has left. origins are the nodes whose files the backup has.
+func unassignedOriginError(module, node string, origins, assigned []string) error {
+	remedy := "choose a node with --from " + node + " --to NODE"
+	if i := slices.IndexFunc(origins, func(origin string) bool { return slices.Contains(assigned, origin) }); i >= 0 {
+		remedy = "restore a replica that remains with --from " + origins[i] + ", or assign the module to " + node + " again"
+	}
+	return invalid("%s is not assigned to %s, where its files were; %s", module, node, remedy)
 }
 
 // planRestoredReplica chooses the replica that a restore relocates. origins are the nodes that its files come from. Without

@@ -185,7 +185,7 @@ func (r *run) startIfIdle(ctx context.Context, c *extension.Context, tx pgx.Tx, 
 // startCovered plans and stores an operator's backup of a module that the schedule covers.
 func (r *run) startCovered(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) (err error) {
 	if p.settings.Awaited.includes(r.Module) {
-		paused := pausedFinding(r.Module)
+		paused := p.settings.Awaited.pausedFinding(r.Module)
 		return failure(paused.Message + "; " + paused.Fix)
 	}
 	if r.Plan, err = p.planBackup(r.Module); err != nil {

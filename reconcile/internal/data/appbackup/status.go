@@ -187,7 +187,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		switch due := missedTime(current, missed[m.Module], c.Clock.Now()); {
 		case !m.Scheduled:
 		case current.Awaited.includes(m.Module):
-			findings = append(findings, pausedFinding(m.Module))
+			findings = append(findings, current.Awaited.pausedFinding(m.Module))
 		case m.LastRun != nil && m.LastRun.State == api.RunFailed:
 			findings = append(findings, api.Finding{
 				Check: "backup.failed", Event: "backup.failed", Severity: extension.SeverityWarning,

@@ -44,8 +44,16 @@ func (all Incomplete) WithSharers(shares map[string]map[string]string) map[strin
 func (all Incomplete) Refusal(module string) *api.Error {
 	return &api.Error{
 		Code: api.CodeBlocked, Message: fmt.Sprintf("a restore or move has left the %s of %s incomplete", strings.Join(all[module], " and "), module),
-		Remedy: fmt.Sprintf("run mesh backup restore %s, or accept the data as it is with mesh backup adopt %[1]s", module),
+		Remedy: "run " + RestoreCommand(module, all[module]) + ", or accept the data as it is with mesh backup adopt " + module,
 	}
+}
+
+// RestoreCommand returns the command that restores the given kinds of data. It spares the other kind, which may be newer than any backup.
+func RestoreCommand(module string, kinds []string) string {
+	if len(kinds) == 1 {
+		return "mesh backup restore " + module + " --only " + kinds[0]
+	}
+	return "mesh backup restore " + module
 }
 
 // SetMissing records which of a module's data is incomplete, and reports whether it has thereby become complete.
