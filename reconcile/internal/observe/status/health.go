@@ -254,6 +254,9 @@ func (a assessment) deployFails() bool {
 		}
 		if len(d.Blocked) > 0 && a.Manifest != "" {
 			p.Message, p.Cause = "held back from "+p.Node, api.Messages(d.Blocked)
+			if a.Replicas.Stopped {
+				p.Message = "stopped, and " + p.Message
+			}
 			return a.problem(api.ModuleBlocked, p, cmp.Or(d.Blocked[0].Remedy, "mesh why "+a.Module))
 		}
 	}
