@@ -149,7 +149,7 @@ main() {
     ;;
   esac
   case $role in
-  genesis) programs='mesh mesh-genesis' next='mesh-genesis install --dir /srv/mesh --address ADDRESS' ;;
+  genesis) programs='mesh mesh-genesis' next='mesh-genesis install --dir /srv/mesh --address ADDRESS; for an installed mesh, mesh-genesis upgrade' ;;
   host) programs=mesh-host next='mesh node invite NAME, on a machine with the CLI, prints the command that joins this one' ;;
   cli) programs=mesh next='export MESH_CONTEXT=operator.json; mesh status' ;;
   esac
