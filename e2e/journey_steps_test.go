@@ -207,6 +207,10 @@ func (j *journey) withBuilderPaused(do func()) {
 }
 
 func (j *journey) rollBackDuringDeploy(c *checkout) {
+	for len(j.model.releases) == 0 { // as after the undo of a deletion; the rollback cannot build a target while the builder is paused
+		j.commit(c)
+		j.deploy(c)
+	}
 	out, err := j.duringBuild(c, func(*exec.Cmd) { j.rollBack(choose(j, j.owner, j.teammate)) })
 	if err == nil {
 		j.t.Fatal("the deploy succeeded, want it to be overruled by the rollback")
