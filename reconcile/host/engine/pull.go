@@ -16,6 +16,15 @@ import (
 
 // Pull pulls an image by digest reference.
 func (e *Engine) Pull(ctx context.Context, reference string) error {
+	err := e.pullOnce(ctx, reference)
+	// Podman does not lock a layer that a pull reuses, so the removal of another image can delete it meanwhile.
+	if err != nil && strings.Contains(err.Error(), "layer not known") {
+		return e.pullOnce(ctx, reference)
+	}
+	return err
+}
+
+func (e *Engine) pullOnce(ctx context.Context, reference string) error {
 	response, err := e.cli.ImagePull(ctx, reference, client.ImagePullOptions{})
 	if err == nil {
 		err = response.Wait(ctx)
