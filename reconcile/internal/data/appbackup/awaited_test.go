@@ -33,7 +33,7 @@ func TestScheduleResumesForEachModuleAfterARestoreFromAFile(t *testing.T) {
 	otherData.Only = api.OnlyDatabase
 	m.wantSuccess(do(m, api.BackupRestore, otherData))
 	m.wantFindings("backup.paused: scheduled backups of shop wait for the data that was lost with its machine")
-	m.wantFix("mesh backup restore shop --only files;")
+	m.wantFix("backup.paused", "shop", "mesh backup restore shop --only files;")
 
 	m.wantSuccess(do(m, api.BackupRestore, restoreOf("")))
 	m.wantFindings()

@@ -488,13 +488,14 @@ SELECT concat_ws(' ', (SELECT string_agg(module || '@' || node, ' ' ORDER BY mod
 	}
 }
 
-// wantFix checks how the fix of the only finding starts.
-func (m *mesh) wantFix(want string) {
+// wantFix checks how the fix of the first finding about a module starts.
+func (m *mesh) wantFix(check, module, want string) {
 	m.t.Helper()
 	findings, err := selfCheck(m.t.Context(), m.Context())
 	m.check(err)
-	if len(findings) != 1 || !strings.HasPrefix(findings[0].Fix, want) {
-		m.t.Errorf("findings = %+v, want one with the fix %q", findings, want)
+	i := slices.IndexFunc(findings, func(f api.Finding) bool { return f.Check == check && strings.Contains(f.Message, module) })
+	if i < 0 || !strings.HasPrefix(findings[i].Fix, want) {
+		m.t.Errorf("findings = %+v, want %s of %s with the fix %q", findings, check, module, want)
 	}
 }
 

@@ -84,16 +84,16 @@ func showRecovery(ctx context.Context, q extension.Queryer) (api.BackupRun, erro
 	return state.Status(), nil
 }
 
-// checkRecovery reports the steps of a recovery that need an operator.
-func checkRecovery(ctx context.Context, q extension.Queryer) ([]api.Finding, error) {
+// checkRecovery reports the steps of a recovery that need an operator, and the modules that it then restores by itself.
+func checkRecovery(ctx context.Context, q extension.Queryer) (_ []api.Finding, willRestore []string, _ error) {
 	state, err := readRecovery(ctx, q)
 	if errors.Is(err, errNoRecovery) {
-		return nil, nil
+		return nil, nil, nil
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return state.Findings(), nil
+	return state.Findings(), state.DeferredModules(), nil
 }
 
 // PrepareRecovery records what each node ran, and stops the modules whose data was on the first one, if that is requested.

@@ -103,6 +103,7 @@ func TestRecoveryReturnsDeployedVersionsWithTheirData(t *testing.T) {
 	m.setFault("n3", cutOff)
 	do(m, api.BackupRestore, recoverLost("n2"))
 	m.wantRecovery(api.RunRunning, "done site: running", "deferred shop: waiting for node n3", "failed unsaved: it has no backup")
+	m.wantFix("backup.incomplete", "shop", "let the recovery restore it")
 	if do(m, api.BackupStatusShow, api.None{}).Next.IsZero() {
 		t.Error("the schedule is still paused")
 	}

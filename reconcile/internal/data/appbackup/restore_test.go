@@ -93,7 +93,7 @@ func (m *mesh) wantStartRefusedUntilAdopted() {
 
 	m.wantEnd(do(m, api.BackupRestore, restore("", api.OnlyFiles)), api.RunSucceeded, "repeat the restore")
 	m.wantFindings("backup.incomplete: a restore or move has left the database of shop incomplete")
-	m.wantFix("run mesh backup restore shop --only database,")
+	m.wantFix("backup.incomplete", "shop", "run mesh backup restore shop --only database,")
 	do(m, api.BackupAdopt, api.AdoptIn{Module: "shop"})
 	m.release(start)
 }

@@ -104,7 +104,7 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	if err != nil {
 		return nil, err
 	}
-	unrecovered, err := checkRecovery(ctx, c.Store)
+	unrecovered, willRestore, err := checkRecovery(ctx, c.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,11 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 		return nil, err
 	}
 	for _, module := range slices.Sorted(maps.Keys(incomplete)) {
-		if refusal := incomplete.Refusal(module); holds[module].Run == "" {
+		refusal := incomplete.Refusal(module)
+		if slices.Contains(willRestore, module) {
+			refusal.Remedy = "let the recovery restore it; the warnings backup.recovery say what that waits for"
+		}
+		if holds[module].Run == "" {
 			findings = append(findings, api.Finding{Check: "backup.incomplete", Severity: extension.SeverityError, Message: refusal.Message, Fix: refusal.Remedy})
 		}
 	}

@@ -139,6 +139,11 @@ func (r *Progress) Start(ctx context.Context, c *extension.MethodContext, in api
 	return nil
 }
 
+// DeferredModules returns the modules whose recovery continues once its obstacle is gone.
+func (r *Progress) DeferredModules() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Modules)), func(name string) bool { return r.Modules[name].State != api.StepDeferred })
+}
+
 // Findings returns the steps that need an operator.
 func (r *Progress) Findings() (findings []api.Finding) {
 	warn := func(message, fix string) {
