@@ -18,11 +18,11 @@ func RecordHomes(ctx context.Context, tx pgx.Tx, module string) error {
 		return err
 	}
 	for _, a := range assignments {
-		data, err := LocalData(ctx, tx, module, a.Node)
+		isHome, err := hasDataOn(ctx, tx, module, a.Node)
 		if err != nil {
 			return err
 		}
-		if len(data) == 0 {
+		if !isHome {
 			continue
 		}
 		if _, err := tx.Exec(ctx, `INSERT INTO mesh.data_homes (module, node) VALUES ($1, $2) ON CONFLICT DO NOTHING`, module, a.Node); err != nil {
@@ -30,6 +30,26 @@ func RecordHomes(ctx context.Context, tx pgx.Tx, module string) error {
 		}
 	}
 	return nil
+}
+
+// hasDataOn reports whether a stateful module can have written to a node. An assignment that was never pushed leaves nothing.
+func hasDataOn(ctx context.Context, q Queryer, module, node string) (bool, error) {
+	data, err := LocalData(ctx, q, module, node)
+	if err != nil {
+		return false, err
+	}
+	if len(data) == 0 {
+		return false, nil
+	}
+	volumes, err := Volumes(ctx, q, api.VolumeListIn{Module: module, Node: node})
+	if err != nil {
+		return false, err
+	}
+	if len(volumes) > 0 {
+		return true, nil
+	}
+	return store.Value[bool](ctx, q, "check whether "+module+" was pushed to "+node,
+		`SELECT EXISTS (SELECT FROM mesh.declarations WHERE node = $2 AND body->'modules' ? $1)`, module, node)
 }
 
 // recordLastHome calls [RecordHomes] if the caller is about to remove a module's only assignment. The next deploy would

@@ -70,3 +70,16 @@ func TestDeployDoesNotLeaveTheDataOfAnUnassignedModule(t *testing.T) {
 		})
 	}
 }
+
+func TestNodeThatNeverRanAModuleIsNotItsHome(t *testing.T) {
+	m := newEmptyMesh(t)
+	shop := application("shop", "1", withVolume)
+	shop.Requires, shop.Secrets = nil, nil
+	m.record(shop)
+	do(m, api.AssignmentAdd, api.AssignIn{Module: "shop", Node: "n3"})
+	do(m, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n3"})
+
+	elsewhere := api.PlaceIn{Module: "shop", Wanted: &api.Wanted{Exclude: []string{"n1", "n2", "n3"}}}
+	m.release(api.ReleaseIn{Module: "shop", Place: &elsewhere})
+	m.wantLayout("postgres@n2 shop@n4")
+}
