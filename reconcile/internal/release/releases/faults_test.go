@@ -48,9 +48,9 @@ func TestLongHostLostAtEachStep(t *testing.T) {
 	}{
 		{api.StepProvider, api.ReleaseRolledBack, 0},
 		{api.StepJob, api.ReleaseFailed, 1},
-		{api.StepReplica, api.ReleaseSucceeded, 1},
-		{api.StepReplica, api.ReleaseSucceeded, 1},
-		{api.StepReplica, api.ReleaseSucceeded, 1},
+		{api.StepReplica, api.ReleaseRolledBack, 1}, // the new version may have cut the node off
+		{api.StepReplica, api.ReleaseRolledBack, 1},
+		{api.StepReplica, api.ReleaseRolledBack, 1},
 		{api.StepRemove, api.ReleaseSucceeded, 1},
 		{api.StepRevoke, api.ReleaseSucceeded, 1},
 	} {
