@@ -49,14 +49,17 @@ func (p PlanOut) UncomposedError() error {
 		return nil
 	}
 	first := p.Uncomposed[0]
-	message := "the declaration of " + first.Node + " is still being computed"
-	if first.Error != "" {
-		message = "cannot compute the declaration of " + first.Node + ": " + first.Error
+	err := &Error{Code: CodeBlocked, Remedy: "try again; if it persists, see mesh doctor and mesh logs controller"}
+	if first.Error == "" {
+		err.Reason, err.Subject = ReasonComposing, first.Node
+		err.Message = "the declaration of " + first.Node + " is still being computed"
+	} else {
+		err.Message = "cannot compute the declaration of " + first.Node + ": " + first.Error
 	}
 	if len(p.Uncomposed) > 1 {
-		message += "; " + strconv.Itoa(len(p.Uncomposed)) + " nodes are affected"
+		err.Message += "; " + strconv.Itoa(len(p.Uncomposed)) + " nodes are affected"
 	}
-	return &Error{Code: CodeBlocked, Message: message, Remedy: "try again; if it persists, see mesh doctor and mesh logs controller"}
+	return err
 }
 
 // PlanWithRetry plans a push that tries rolled-back modules again, and returns the value for [PushIn.Retry]. It sends

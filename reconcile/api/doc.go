@@ -33,7 +33,7 @@ type Error struct {
 	// Later reports that the call had no effect and is safe to retry shortly.
 	Later bool `json:"later,omitempty"`
 	// Reason refines Code for the errors that a client may need to tell apart: UnknownMethod, UnknownField,
-	// InvalidField, UnknownNode or ScheduledBackup. Other errors, and those of older controllers, have none.
+	// InvalidField, UnknownNode, ScheduledBackup or Composing. Other errors, and those of older controllers, have none.
 	Reason string `json:"reason,omitempty"`
 	// Subject is the method, field, node or module that Reason is about.
 	Subject string `json:"subject,omitempty"`
@@ -75,4 +75,6 @@ const (
 	ReasonUnknownNode   = "UnknownNode"   // with [CodeNotFound]; the subject is the node's name
 	// ReasonScheduledBackup comes with [CodeConflict]. The call can be repeated once the scheduled backup of the subject has ended.
 	ReasonScheduledBackup = "ScheduledBackup"
+	// ReasonComposing comes with [CodeBlocked]. The call can be repeated once a busy controller has computed the subject's declaration.
+	ReasonComposing = "Composing"
 )

@@ -3,6 +3,7 @@ package operations
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -171,6 +172,9 @@ func (t *drainTask) push(ctx context.Context, r *runner) error {
 
 func (t *drainTask) sendPush(ctx context.Context, r *runner) error {
 	plan, err := api.DeliveryPlan.Do(ctx, r.asRequester(), api.PlanIn{Nodes: []string{r.Node}})
+	if busy, ok := errors.AsType[*api.Error](err); ok && busy.Reason == api.ReasonComposing {
+		return r.wait("waiting for the declaration of " + r.Node)
+	}
 	if err != nil {
 		return err
 	}
@@ -207,8 +211,7 @@ func checkOpensNoRoute(ctx context.Context, q extension.Queryer, node string) er
 	return nil
 }
 
-// checkPushWasCurrent repeats the push if it still had a drained module. A plan waits only briefly for a busy controller to
-// compose the declaration.
+// checkPushWasCurrent repeats the push if it still had a drained module, which the scheduler can unassign after the plan.
 func checkPushWasCurrent(ctx context.Context, r *runner) error {
 	assigned, err := inventory.AssignmentsOf(ctx, r.Store, r.Node)
 	if err != nil {
