@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
 	"github.com/mesh-control/mesh/internal/test/history"
@@ -199,6 +200,30 @@ func TestClusterStartsTogetherAndUpdatesItsLeaderLast(t *testing.T) {
 		t.Errorf("database = %+v, want that of blog on postgres@n2", d)
 	}
 	wantError(m, api.ReleaseStart, m.scaleCluster(api.ReleaseScale, 2), "a cluster needs three members")
+}
+
+func TestClusterUpdateWaitsForTheStandbysAfterTheHandover(t *testing.T) {
+	for want, outage := range map[string]time.Duration{api.ReleaseSucceeded: 20 * time.Second, api.ReleaseRolledBack: time.Hour} {
+		t.Run(want, func(t *testing.T) {
+			m := newReplicatedMesh(t)
+			m.addCluster()
+			m.record(clusterManifest("2"))
+			update := do(m, api.ReleaseStart, api.ReleaseIn{Module: dbcluster.Module})
+			m.until("the leader's step runs", func() bool {
+				return strings.HasSuffix(describeSteps(m.showRelease(update.ID), api.StepReplica), "replica n2 running")
+			})
+
+			m.hosts["n3"].setUnhealthy(dbcluster.Module, "server", true)
+			m.tick()
+			m.skip(outage)
+			m.tick()
+			m.hosts["n3"].setUnhealthy(dbcluster.Module, "server", false)
+			m.settle()
+			if got := m.showRelease(update.ID); got.State != want {
+				t.Errorf("after a standby has failed its check for %s, the update is %s: %s", outage, got.State, got.Message)
+			}
+		})
+	}
 }
 
 func TestDatabaseMovesIntoClusterAndOut(t *testing.T) {

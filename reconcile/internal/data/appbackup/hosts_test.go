@@ -49,7 +49,8 @@ type host struct {
 	sealingKey []byte
 	opened     map[string][]byte // caches plaintexts, which every write needs
 	fault      string
-	joinedIn   int64 // the epoch in which it has rejoined
+	joinedIn   int64  // the epoch in which it has rejoined
+	unhealthy  string // the resource that fails its health check
 
 	declared schema.Declaration
 	running  splice.State
@@ -104,6 +105,18 @@ func (m *mesh) setFault(node, fault string) {
 	for _, h := range m.hosts { // the cluster's roles may change
 		h.changed = h.changed || h.runs(dbcluster.Module)
 	}
+}
+
+// setUnhealthy reports that a running resource fails its health check, or passes it again.
+func (h *host) setUnhealthy(module, resource string, unhealthy bool) {
+	h.unhealthy = ""
+	if unhealthy {
+		h.unhealthy = module + "/" + resource
+	}
+	status := h.statuses[module]
+	status.Ready = !unhealthy
+	h.statuses[module] = status
+	h.report()
 }
 
 // succeeds logs an action, and reports whether it is to succeed.
@@ -344,8 +357,12 @@ func (h *host) report() {
 		r.Outcome = api.NodeRolledBack
 	}
 	for _, resource := range h.running.Resources {
+		status := schema.ResourceStatus{ID: resource.ID, Type: resource.Type, Phase: "applied"}
+		if resource.ID == h.unhealthy {
+			status.Phase = "failing"
+		}
 		if resource.Type != schema.TypeJob {
-			r.Resources = append(r.Resources, schema.ResourceStatus{ID: resource.ID, Type: resource.Type, Phase: "applied"})
+			r.Resources = append(r.Resources, status)
 		}
 	}
 	var volumes []schema.Volume

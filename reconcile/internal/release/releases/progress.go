@@ -166,7 +166,8 @@ func (r *runner) judgeReplica(s *step, soakEnded bool) (ready bool) {
 	ready = true
 	for _, status := range statuses {
 		crashed := countRestarts(statuses) > s.Restarts && status.Restarts > 0
-		if crashed || (status.Failing() && !report.ReadyModules()[s.Module]) {
+		// Each member of the cluster fails its check while the leader hands over, so the caller waits for it.
+		if crashed || (status.Failing() && !report.ReadyModules()[s.Module] && s.Module != dbcluster.Module) {
 			s.failCrashed(status, report.Faults()[status.ID])
 			return false
 		}
