@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // RecordHomes stores the nodes on which a module has data, so that the scheduler returns it there. The caller is about to
@@ -48,8 +49,10 @@ func hasDataOn(ctx context.Context, q Queryer, module, node string) (bool, error
 	if len(volumes) > 0 {
 		return true, nil
 	}
-	return store.Value[bool](ctx, q, "check whether "+module+" was pushed to "+node,
-		`SELECT EXISTS (SELECT FROM mesh.declarations WHERE node = $2 AND body->'modules' ? $1)`, module, node)
+	return store.Value[bool](ctx, q, "check whether "+node+" has reported "+module, `
+SELECT EXISTS (SELECT FROM mesh.reports WHERE node = $2 AND (body->'inventory'->$3::text ? $1
+  OR jsonb_path_exists(body, '$.resources[*].id ? (@ starts with $prefix)', jsonb_build_object('prefix', $1 || '/'))))`,
+		module, node, schema.InventoryReleases)
 }
 
 // recordLastHome calls [RecordHomes] if the caller is about to remove a module's only assignment. The next deploy would

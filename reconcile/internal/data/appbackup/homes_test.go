@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestRemovedModuleReturnsToItsVolume(t *testing.T) {
@@ -68,6 +69,22 @@ func TestDeployDoesNotLeaveTheDataOfAnUnassignedModule(t *testing.T) {
 			m.release(deploy())
 			m.wantLayout("postgres@n2 shop@n3")
 		})
+	}
+}
+
+func TestUnassignedModuleReturnsToItsDirectory(t *testing.T) {
+	m := newEmptyMesh(t)
+	shop := application("shop", "1")
+	shop.Requires, shop.Secrets = nil, nil
+	shop.Resources[0].Mounts = []schema.Mount{{Source: "/srv/shop", Target: "/data"}}
+	m.record(shop)
+	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n3")
+	do(m, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n3"})
+	do(m, api.NodeCordon, api.NodeCordonIn{Node: "n3"})
+
+	replica := do(m, api.ReleasePreview, api.ReleaseIn{Module: "shop", Place: &api.PlaceIn{Module: "shop"}}).Placed.Reservations[0]
+	if want := "its data is on n3"; !strings.Contains(replica.Reason, want) {
+		t.Errorf("the replica is %s with the reason %q, want %q", replica.State, replica.Reason, want)
 	}
 }
 
