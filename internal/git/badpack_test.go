@@ -245,8 +245,10 @@ func TestSoakTruncatedPackIsUnreachable(t *testing.T) {
 }
 
 // Fetch must fail with the reason DiskShort no matter which of its writes fills the disk.
+//
+// The test runs alone. A process that another test starts holds every open file until it calls exec, and a removed
+// file keeps its space for that long.
 func TestFetchReportsFullDisk(t *testing.T) {
-	t.Parallel()
 	dir := testenv.SmallDisk(t)
 	commit, pack := buildRealPack(t)
 	failed := 0
