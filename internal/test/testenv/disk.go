@@ -1,6 +1,7 @@
 package testenv
 
 import (
+	"errors"
 	"syscall"
 	"testing"
 )
@@ -26,6 +27,12 @@ func Disk(t testing.TB, dir, options string) (remount func(flags uintptr, option
 	})
 	return func(flags uintptr, options string) {
 		t.Helper()
-		must(t, syscall.Mount("none", dir, "tmpfs", syscall.MS_REMOUNT|flags, options))
+		// A process that a parallel test starts holds every open file until it calls exec.
+		var err error
+		Eventually(t, Timeout, "the files on "+dir+" to be closed", func() bool {
+			err = syscall.Mount("none", dir, "tmpfs", syscall.MS_REMOUNT|flags, options)
+			return !errors.Is(err, syscall.EBUSY)
+		})
+		must(t, err)
 	}
 }
