@@ -36,11 +36,13 @@ func checkPushOfUncomposedNode(t *testing.T, delay func(context.Context), want s
 	m.Hold(builtResult("web", "1", nil))
 	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
 	m.run("push", "--behind", "-y").wantExit(exitDone)
+	m.run("node", "label", "n1", "stage=test", "site=home").wantExit(exitDone)
 
 	broken.Store(true)
 	defer broken.Store(false)
 	m.Hold(builtResult("web", "2", nil))
-	for _, command := range [][]string{{"push", "--behind", "-y"}, {"plan"}} {
+	promote := []string{"promote", "web", "--from", "stage=test", "--to", "site=home", "-y"}
+	for _, command := range [][]string{{"push", "--behind", "-y"}, {"plan"}, promote} {
 		if r := m.run(command...); r.code != exitBlocked || !strings.Contains(r.stderr, want) {
 			t.Errorf("mesh %v exited with %d and printed %q, want %d and %q", command, r.code, r.stdout+r.stderr, exitBlocked, want)
 		}

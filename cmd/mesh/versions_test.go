@@ -67,7 +67,6 @@ func TestPromotePinsTargetNodes(t *testing.T) {
 	}
 	m.run("node", "label", "n1", "stage=test").wantExit(exitDone)
 	m.run("node", "label", "n3", "stage=live").wantExit(exitDone)
-	m.run("behind", "--exit-code").wantExit(exitBehind) // waits until the nodes are composed, and so list the module
 	promote := []string{"promote", "web", "--from", "stage=test", "--to", "stage=live"}
 	m.run(append(promote, "-y")...).wantExit(exitBlocked).wantStderr("web is not healthy on n1", "hint: mesh why web n1")
 	m.run("push", "--behind", "-y").wantExit(exitDone)

@@ -78,7 +78,7 @@ func promoteCommand(a *cli.App) *cobra.Command {
 }
 
 func promoteModule(ctx context.Context, a *cli.App, client *apiclient.Client, module, from, to string) error {
-	list, err := api.NodeList.Do(ctx, client, api.None{})
+	list, err := listComposedNodes(ctx, client, from, to)
 	if err != nil {
 		return err
 	}
@@ -120,6 +120,38 @@ func promoteModule(ctx context.Context, a *cli.App, client *apiclient.Client, mo
 	})
 }
 
+// listComposedNodes lists the nodes once those with one of the labels are composed. Until then, a node omits a module that was
+// just assigned to it.
+func listComposedNodes(ctx context.Context, client *apiclient.Client, labels ...string) (api.NodeListOut, error) {
+	list, err := api.NodeList.Do(ctx, client, api.None{})
+	if err != nil {
+		return list, err
+	}
+	var labelled []string
+	for _, node := range list.Nodes {
+		if slices.ContainsFunc(labels, func(label string) bool { return hasLabel(node, label) }) {
+			labelled = append(labelled, node.Name)
+		}
+	}
+	if len(labelled) == 0 {
+		return list, nil
+	}
+	_, err = api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: labelled}) // waits for them, or names one that cannot be composed
+	if api.HasCode(err, api.CodeForbidden) {                               // a role may assign without reading plans
+		return list, nil
+	}
+	if err != nil {
+		return list, err
+	}
+	return api.NodeList.Do(ctx, client, api.None{})
+}
+
+// hasLabel reports whether a node has the given LABEL=VALUE.
+func hasLabel(node api.Node, label string) bool {
+	key, value, _ := strings.Cut(label, "=")
+	return node.Labels[key] == value
+}
+
 // otherNodesBehind returns the nodes besides targets on which a deploy would change the module's build.
 func otherNodesBehind(nodes []api.Node, module string, targets []string) (names []string) {
 	for _, node := range nodes {
@@ -139,10 +171,9 @@ type moduleInstance struct {
 // instancesWithLabel returns the module's instances on the nodes that have the given LABEL=VALUE, preserving
 // the nodes' order.
 func instancesWithLabel(nodes []api.Node, module, label string) []moduleInstance {
-	key, value, _ := strings.Cut(label, "=")
 	var found []moduleInstance
 	for _, node := range nodes {
-		if on := node.On(module); on != nil && node.Labels[key] == value {
+		if on := node.On(module); on != nil && hasLabel(node, label) {
 			found = append(found, moduleInstance{node, *on})
 		}
 	}
