@@ -225,7 +225,7 @@ func parseURL(text, form, defaultPort string, schemes ...string) (*url.URL, []st
 	}
 	for i, host := range hosts {
 		h, err := url.Parse("//" + host)
-		if err != nil || h.Hostname() == "" || strings.ContainsAny(host, " %") {
+		if err != nil || !isHostName(h.Hostname()) || strings.ContainsAny(host, " %") {
 			return nil, nil, fmt.Errorf("host %d is invalid: expected a URL of the form %s", i+1, form)
 		}
 		port := cmp.Or(h.Port(), defaultPort)
@@ -235,6 +235,11 @@ func parseURL(text, form, defaultPort string, schemes ...string) (*url.URL, []st
 		hosts[i] = net.JoinHostPort(h.Hostname(), port)
 	}
 	return u, hosts, nil
+}
+
+// isHostName rejects what net/url lets through: an empty name, and a colon outside an IPv6 address.
+func isHostName(name string) bool {
+	return name != "" && (!strings.Contains(name, ":") || net.ParseIP(name) != nil)
 }
 
 // splitHosts separates a URL's comma-separated hosts, which net/url rejects. The returned URL has the first.

@@ -82,7 +82,7 @@ func TestApplyRejectsBadOptions(t *testing.T) {
 }
 
 func FuzzParseURL(f *testing.F) {
-	for _, seed := range []string{"postgres://u@a:1,b/db?x=y", "postgres://u@[::1],[::2]:5/db", "postgres://a@b@c,d#e", "postgres://,", "://"} {
+	for _, seed := range []string{"postgres://u@a:1,b/db?x=y", "postgres://u@[::1],[::2]:5/db", "postgres://a@b@c,d#e", "postgres://,", "://", "postgres://a:s:"} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
