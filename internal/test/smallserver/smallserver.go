@@ -44,7 +44,9 @@ func (s Server) AwaitOutput(script string, texts ...string) {
 		}
 		return true
 	}, func() string {
-		return out + "\n" + s.Shell("df -h /srv; docker ps -a; tail -30 /srv/mesh/node/state/host.log || journalctl -n 30 -u 'mesh-host*'")
+		return out + "\n" + s.Shell(`df -h /srv; docker ps -a
+tail -30 /srv/mesh/node/state/host.log || journalctl -n 30 -u 'mesh-host*'
+tail -100 /var/log/docker.log || journalctl -n 100 -u docker`)
 	})
 	s.T.Logf("%s\n%s", script, out)
 }
