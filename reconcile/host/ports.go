@@ -28,10 +28,20 @@ func (e *environment) describePortOwner(ctx context.Context, port int) string {
 	if c, found := e.engine.Publishing(ctx, port); found {
 		return fmt.Sprintf("container %s (%.12s)", c.Name, c.ID)
 	}
-	if pid, program := Listener(port); pid != 0 {
-		return fmt.Sprintf("process %d (%s)", pid, program)
+	return describeListener(Listener(port))
+}
+
+// describeListener names a process that listens on a port which no container publishes.
+func describeListener(pid int, program string) string {
+	if pid == 0 {
+		return "an unknown process: run ss -lntup on the node to find it"
 	}
-	return "an unknown process: run ss -lntup on the node to find it"
+	process := fmt.Sprintf("process %d (%s)", pid, program)
+	// After a power cut during a container's start, Docker 20.10 restores its ports, and keeps them when the container is removed.
+	if program == "docker-proxy" {
+		return process + ", but no container publishes it: restart Docker on the node, which frees the ports that a power cut has left"
+	}
+	return process
 }
 
 // listenerLookupAttempts is how many times [Listener] searches for a port's owner. It retries because the
