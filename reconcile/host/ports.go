@@ -31,7 +31,7 @@ func (e *environment) describePortOwner(ctx context.Context, port int) string {
 	return describeListener(Listener(port))
 }
 
-// describeListener names a process that listens on a port which no container publishes.
+// describeListener names a process that listens on a port for which no container was found. That search can also have failed.
 func describeListener(pid int, program string) string {
 	if pid == 0 {
 		return "an unknown process: run ss -lntup on the node to find it"
@@ -39,7 +39,7 @@ func describeListener(pid int, program string) string {
 	process := fmt.Sprintf("process %d (%s)", pid, program)
 	// After a power cut during a container's start, Docker 20.10 restores its ports, and keeps them when the container is removed.
 	if program == "docker-proxy" {
-		return process + ", but no container publishes it: restart Docker on the node, which frees the ports that a power cut has left"
+		return process + ": if docker ps shows no container with this port, restart Docker, which can keep a port after a power cut"
 	}
 	return process
 }
