@@ -82,7 +82,7 @@ func TestRejoinRotatesSecretsAndBrokerAccount(t *testing.T) {
 	value, former := one.readFile("etc/mesh/site/key"), account()
 
 	other.run(j.newJoinArgs("n2", "--rejoin", "--label", "rack=b")...).wantExit(0)
-	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("applied")
+	j.run("push", "--behind", "-y").wantExit(exitDone).wantStdout("site v2: succeeded")
 	if fresh := other.readFile("etc/mesh/site/key"); fresh == "" || fresh == value {
 		t.Errorf("the secret was not regenerated (%d bytes)", len(fresh))
 	}
