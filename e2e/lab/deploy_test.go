@@ -122,7 +122,7 @@ func (s shop) canLogIn(databaseURL string) bool {
 }
 
 func (s shop) testIngressUpgrade() {
-	before := s.mustRun(s.m3, "pgrep", "-f", "mesh-ingress")
+	before := s.mustRun(s.m3, "pgrep", "-ox", "mesh-ingress") // the oldest, because its health check has the same name
 	s.underLoad(func() {
 		for _, m := range s.nodes {
 			s.runMesh("assign", "ingress", "--node", m.Name, "--set", "trusted-proxies=192.0.2.0/24")

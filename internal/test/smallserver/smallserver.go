@@ -79,7 +79,9 @@ func (s Server) CheckNoNoteIsLost() {
 
 // WatchServers returns a check that none of Mesh's servers has restarted.
 func (s Server) WatchServers() (check func()) {
-	const list = "pgrep -o beam.smp; pgrep -f 'postgres: checkpointe[r]'; pgrep -x 'mesh-(controller|ingress|registry|catalogue)' 2>/dev/null"
+	// A health check runs its server's program, so only the oldest process of each counts.
+	const list = `pgrep -o beam.smp; pgrep -f 'postgres: checkpointe[r]'
+for name in controller ingress registry catalogue; do pgrep -ox mesh-$name || true; done`
 	before := s.Shell(list)
 	return func() {
 		if after := s.Shell(list); after != before {
