@@ -37,7 +37,8 @@ func (in pushInputs) choose(node string, retry bool) (choice, error) {
 	maps.Copy(held, in.leftVolumes[node])
 	maps.Copy(held, in.busy)
 	in.selection.holdOthers(held, last.State, c.next)
-	wanted, busy, err := withoutBusyModules(held, last.State, c.next)
+	kept := stopIncomplete(last, in.incomplete, held)
+	wanted, busy, err := withoutBusyModules(held, kept, c.next)
 	if err != nil {
 		return c, err
 	}

@@ -20,11 +20,7 @@ const (
 )
 
 // readBusyModules returns why a push must leave alone each module that is being restored, moved, removed or scaled, or is left incomplete.
-func readBusyModules(ctx context.Context, q inventory.Queryer, unfinished Unfinished) (map[string]api.Blocked, error) {
-	incomplete, err := inventory.IncompleteData(ctx, q)
-	if err != nil {
-		return nil, err
-	}
+func readBusyModules(ctx context.Context, q inventory.Queryer, unfinished Unfinished, incomplete map[string]*api.Error) (map[string]api.Blocked, error) {
 	busy := map[string]api.Blocked{}
 	for _, module := range unfinished.Scaled {
 		busy[module] = api.Blocked{Module: module, Reason: beingScaled, Message: "it is being scaled", Remedy: "push again when that has ended; mesh status shows it"}
@@ -40,6 +36,23 @@ func readBusyModules(ctx context.Context, q inventory.Queryer, unfinished Unfini
 		}
 	}
 	return busy, err
+}
+
+// stopIncomplete returns the state in which a node keeps its held modules, and updates their remedies. The last declaration of a
+// restored mesh is the backup's, which still runs the modules whose data has been lost since.
+func stopIncomplete(last Pushed, incomplete map[string]*api.Error, held map[string]api.Blocked) splice.State {
+	kept := last.State
+	if !last.Restored {
+		return kept
+	}
+	for module := range incomplete {
+		if reason := held[module]; reason.Reason == dataBusy && last.Has(module) {
+			kept = kept.WithoutWorkloads(module)
+			reason.Remedy = "the push stops it; mesh doctor shows how it gets its data back"
+			held[module] = reason
+		}
+	}
+	return kept
 }
 
 // withoutBusyModules returns next without its changes to busy modules, and the reasons.

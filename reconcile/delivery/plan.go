@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -178,7 +179,7 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 	case ahead:
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: fmt.Sprintf(
 			"the node is ahead of the mesh's backup, at generation %d instead of %d; the push also undoes updates that this plan cannot list",
-			last.Report.Seen, last.Generation)})
+			recovery.RunningGeneration(last.Report), last.Generation)})
 	case pushed != nil && !f.hasAppliedLastPush():
 		f.addRetriesToPlan(plan, pushed, after)
 	}

@@ -68,6 +68,7 @@ type pushInputs struct {
 	composed    map[string]*composedState
 	last        map[string]Pushed
 	rejections  Rejections
+	incomplete  map[string]*api.Error
 	busy        map[string]api.Blocked
 	conflicts   moduledata.Conflicts
 	leftVolumes map[string]map[string]api.Blocked // by node and module
@@ -82,7 +83,10 @@ func readPushInputs(ctx context.Context, q inventory.Queryer, nodes []string, sc
 	if in.last, err = ReadPushedBriefly(ctx, q, nodes); err != nil {
 		return in, err
 	}
-	if in.busy, err = readBusyModules(ctx, q, scope.unfinished); err != nil {
+	if in.incomplete, err = inventory.IncompleteData(ctx, q); err != nil {
+		return in, err
+	}
+	if in.busy, err = readBusyModules(ctx, q, scope.unfinished, in.incomplete); err != nil {
 		return in, err
 	}
 	if in.leftVolumes, err = in.findLeftVolumes(ctx, q); err != nil {

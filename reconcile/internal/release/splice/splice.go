@@ -108,6 +108,12 @@ func (s State) WithModule(from State, module string) State {
 	return s.withRecords(from, module)
 }
 
+// WithoutWorkloads returns s with the module stopped.
+func (s State) WithoutWorkloads(module string) State {
+	s.Resources = replace(s.Resources, compose.WithoutWorkloads(s.ResourcesOf(module)), ownedBy(module))
+	return s
+}
+
 // WithUpdates is like [State.WithModule] for several modules that both s and their own states have. It copies s only once.
 func (s State) WithUpdates(updates map[string]State) State {
 	resources := make([]schema.Resource, 0, len(s.Resources))
