@@ -71,7 +71,8 @@ func (g Grant) CheckMayCreate(others []string, useFlags string) error {
 		return Refuse("database %s does not exist, but %s has data in %s; choose one with mesh database use %[2]s NAME%[4]s, %[5]s",
 			g.Database, g.Owner, strings.Join(others, ", "), useFlags, startEmpty)
 	case g.Create != "first":
-		return Refuse("database %s does not exist on this server; restore the server's data, %s", g.Database, startEmpty)
+		return Refuse("database %s does not exist on this server; restore it with mesh backup restore %s --only database, %s",
+			g.Database, g.Owner, startEmpty)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/recovery"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -87,4 +88,18 @@ func (a awaitedData) pausedFinding(module string) api.Finding {
 		Message: "scheduled backups of " + module + " wait for the data that was lost with its machine",
 		Fix:     moduledata.RestoreCommand(module, a[module]) + "; or, to continue with its present data: mesh backup run " + module,
 	}
+}
+
+// addLostImages makes the first restore of awaited data download the backup's images, if the registry lacks them. A file need
+// not have images, and a rebuild is of the newest commit, which may not be the deployed one.
+func (s *service) addLostImages(ctx context.Context, tx pgx.Tx, p *planner, r *run, record *moduleversion.Record) error {
+	if !p.settings.Awaited.includes(r.Module) || r.Version.Local || record.Gaps != "" {
+		return nil
+	}
+	download, err := s.planVersionDownload(ctx, tx, p, r, record)
+	if err != nil {
+		return err
+	}
+	r.Plan = append(download, r.Plan...)
+	return nil
 }

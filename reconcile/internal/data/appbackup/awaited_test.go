@@ -47,3 +47,22 @@ func TestScheduleResumesForEachModuleAfterARestoreFromAFile(t *testing.T) {
 	m.backUp()
 	m.wantFindings()
 }
+
+func TestRestoreAfterARestoreFromAFileRecreatesTheDatabaseAndImages(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: "n2"}, false)
+	})
+	m.wantFix("backup.paused", "shop", "mesh backup restore shop --only database;")
+	delete(m.hosts["n2"].data, "database shop")
+	m.registryLost = true
+
+	m.wantSuccess(do(m, api.BackupRestore, restore("", api.OnlyDatabase)))
+	if m.registryLost {
+		t.Errorf("the hosts did %q, want a download of the images", m.log)
+	}
+	m.wantFindings()
+	m.serving = true
+	m.wantNoLostWrites()
+}

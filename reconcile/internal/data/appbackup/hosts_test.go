@@ -460,6 +460,9 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 		if part.Provider == dbcluster.Module {
 			name, server = "database "+part.Name, h.hosts[dbcluster.AllMembers]
 		}
+		if part.Kind == api.PartDatabase && kind == command.RestoreStage.Name && server.data[name] == nil {
+			return out, errors.New("it does not exist on this server")
+		}
 		if part.Kind == api.PartDatabase && kind != command.BackupRecord.Name {
 			if err := h.checkProvider(part); err != nil {
 				return out, err

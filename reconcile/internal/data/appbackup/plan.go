@@ -219,6 +219,9 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 			return nil, err
 		}
 	}
+	if err := p.createAwaitedDatabases(ctx, in.Module, databases, &c.move); err != nil {
+		return nil, err
+	}
 	for _, part := range databases {
 		t, err := p.databaseDestination(in.Module, part, databases, c.move)
 		if err != nil {

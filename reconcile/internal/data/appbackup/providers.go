@@ -3,6 +3,8 @@ package appbackup
 import (
 	"cmp"
 	"context"
+	"errors"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -93,6 +95,46 @@ func (p *planner) createOnNewServers(module string, dumps []api.BackupPart, m *r
 		}
 		m.Module = module
 		m.addDatabase(move)
+	}
+	return nil
+}
+
+// awaitsLostDatabase reports whether a module's database was lost with a machine of a restored mesh, and has not been restored.
+func (p *planner) awaitsLostDatabase(ctx context.Context, module string) (bool, error) {
+	if slices.Contains(p.settings.Awaited[module], api.OnlyDatabase) {
+		return true, nil
+	}
+	if !slices.Contains(p.Incomplete[module], api.OnlyDatabase) {
+		return false, nil
+	}
+	state, err := readRecovery(ctx, p.q)
+	if errors.Is(err, errNoRecovery) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return state.IsUnfinished(module), nil
+}
+
+// createAwaitedDatabases makes a restore create the lost databases that it does not relocate, on their present servers.
+func (p *planner) createAwaitedDatabases(ctx context.Context, module string, dumps []api.BackupPart, m *relocation) error {
+	lost, err := p.awaitsLostDatabase(ctx, module)
+	if err != nil {
+		return err
+	}
+	if !lost {
+		return nil
+	}
+	for _, dump := range dumps {
+		provision := p.ProvisionOf(dump.Provider, dump.Node)
+		current := p.WithProvision(p.Databases(module), provision)
+		if m.databaseFor(provision).Provider != "" || len(current) != 1 || len(p.WithProvision(dumps, provision)) != 1 {
+			continue
+		}
+		if err := p.createOnNewServers(module, current, m); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -93,7 +93,7 @@ func checkRecovery(ctx context.Context, q extension.Queryer) (_ []api.Finding, w
 	if err != nil {
 		return nil, nil, err
 	}
-	return state.Findings(), state.DeferredModules(), nil
+	return state.Findings(), state.ContinuingModules(), nil
 }
 
 // PrepareRecovery records what each node ran, and stops the modules whose data was on the first one, if that is requested.

@@ -173,6 +173,58 @@ func TestRecoveryKeepsDataThatMovedAfterTheBackup(t *testing.T) {
 	m.wantNoLostWrites()
 }
 
+// newRecoveryBehindADeploy returns a mesh that has lost shop's database with n2. The recovery waits for a push to n1, which runs a
+// version that the backup lacks.
+func newRecoveryBehindADeploy(t *testing.T) *mesh {
+	m := newMesh(t)
+	lose := m.backUpForRecovery("shop")
+	m.record(application("shop", "2", withVolume))
+	m.release(api.ReleaseIn{Module: "shop"})
+	lose("n2")
+	m.hosts["n1"].joinedIn = m.epoch
+	do(m, api.BackupRestore, recoverLost("n2"))
+	m.wantRecovery(api.RunRunning, "deferred node n1: keeps running changes", "deferred shop")
+	m.record(application("shop", "2", withVolume))
+	m.settle()
+	return m
+}
+
+func TestPushDuringARecoveryStopsAModuleThatLacksItsData(t *testing.T) {
+	m := newRecoveryBehindADeploy(t)
+	plan := do(m, api.DeliveryPlan, api.PlanIn{Nodes: []string{"n1"}}).Nodes[0]
+	ahead := fmt.Sprintf("at generation %d instead of", m.hosts["n1"].declared.Generation)
+	if !slices.ContainsFunc(plan.Warnings, func(w api.PlanWarning) bool { return strings.Contains(w.Message, ahead) }) {
+		t.Errorf("warnings = %+v, want one with %q", plan.Warnings, ahead)
+	}
+	if len(plan.Blocked) != 1 || !strings.HasPrefix(plan.Blocked[0].Remedy, "the push stops it") {
+		t.Errorf("blocked = %+v, want shop, and that the push stops it", plan.Blocked)
+	}
+
+	m.log = nil
+	m.pushBehind()
+	m.wantRecovery(api.RunSucceeded, "done shop: running, with its data", "done worker: running")
+	if started := slices.Index(m.log, "n1 start shop"); started < slices.Index(m.log, "n2 restore.swap") {
+		t.Errorf("the hosts did %q, want shop to start only after its restore", m.log)
+	}
+	m.serving = true
+	m.wantNoLostWrites()
+}
+
+func TestHintedRestoreCreatesTheDatabaseAfterAFailedRecovery(t *testing.T) {
+	m := newMesh(t)
+	m.backUpForRecovery("shop")("n2")
+	do(m, api.BackupRestore, recoverLost("n2"))
+	m.wantFix("backup.incomplete", "shop", "let the recovery restore it")
+	m.broken = "backup.scan"
+	m.wantRecovery(api.RunRunning, "failed shop")
+	m.wantFix("backup.incomplete", "shop", "run mesh backup restore shop --only database,")
+
+	m.wantEnd(do(m, api.BackupRestore, restore("", api.OnlyDatabase)), api.RunSucceeded)
+	m.wantRecovery(api.RunSucceeded, "done shop: running", "done worker: running")
+	m.serving = true
+	m.wantNoLostWrites()
+}
+
 func TestLongRecoveryReplacesAMemberOfTheCluster(t *testing.T) {
 	m := newClusterMesh(t)
 	m.backUpForRecovery()("n3")

@@ -122,7 +122,7 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	for _, module := range slices.Sorted(maps.Keys(incomplete)) {
 		refusal := incomplete.Refusal(module)
 		if slices.Contains(willRestore, module) {
-			refusal.Remedy = "let the recovery restore it; the warnings backup.recovery say what that waits for"
+			refusal.Remedy = "let the recovery restore it; if that waits for you, a warning backup.recovery says so"
 		}
 		if holds[module].Run == "" {
 			findings = append(findings, api.Finding{Check: "backup.incomplete", Severity: extension.SeverityError, Message: refusal.Message, Fix: refusal.Remedy})

@@ -96,9 +96,12 @@ func (s *service) planWithVersion(ctx context.Context, tx pgx.Tx, p *planner, r 
 		r.Version.Origins = p.originsOf(r)
 	}
 	if r.Version.Whole {
-		if err := s.addVersionSteps(ctx, tx, p, r, record); err != nil {
-			return err
-		}
+		err = s.addVersionSteps(ctx, tx, p, r, record)
+	} else {
+		err = s.addLostImages(ctx, tx, p, r, record)
+	}
+	if err != nil {
+		return err
 	}
 	return s.planSecrets(ctx, tx, p, r, record)
 }
