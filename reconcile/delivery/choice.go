@@ -37,8 +37,7 @@ func (in pushInputs) choose(node string, retry bool) (choice, error) {
 	maps.Copy(held, in.leftVolumes[node])
 	maps.Copy(held, in.busy)
 	in.selection.holdOthers(held, last.State, c.next)
-	kept := stopIncomplete(last, in.incomplete, held)
-	wanted, busy, err := withoutBusyModules(held, kept, c.next)
+	wanted, busy, err := withoutBusyModules(held, stopIncomplete(last, in.incomplete), c.next)
 	if err != nil {
 		return c, err
 	}

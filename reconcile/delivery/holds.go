@@ -25,8 +25,8 @@ func readBusyModules(ctx context.Context, q inventory.Queryer, unfinished Unfini
 	for _, module := range unfinished.Scaled {
 		busy[module] = api.Blocked{Module: module, Reason: beingScaled, Message: "it is being scaled", Remedy: "push again when that has ended; mesh status shows it"}
 	}
-	for module, refusal := range incomplete {
-		busy[module] = api.Blocked{Module: module, Reason: dataBusy, Message: refusal.Message, Remedy: refusal.Remedy}
+	for module, refusal := range incomplete { // the refusal asks for a restore, which a recovery may be about to run
+		busy[module] = api.Blocked{Module: module, Reason: dataBusy, Message: refusal.Message, Remedy: "mesh doctor shows how it gets its data back"}
 	}
 	holds, err := moduledata.Holds(ctx, q)
 	for module, hold := range holds {
@@ -38,19 +38,15 @@ func readBusyModules(ctx context.Context, q inventory.Queryer, unfinished Unfini
 	return busy, err
 }
 
-// stopIncomplete returns the state in which a node keeps its held modules, and updates their remedies. The last declaration of a
-// restored mesh is the backup's, which still runs the modules whose data has been lost since.
-func stopIncomplete(last Pushed, incomplete map[string]*api.Error, held map[string]api.Blocked) splice.State {
+// stopIncomplete returns the state in which a node keeps its held modules. The last declaration of a restored mesh is the
+// backup's, which still runs the modules whose data has been lost since.
+func stopIncomplete(last Pushed, incomplete map[string]*api.Error) splice.State {
 	kept := last.State
 	if !last.Restored {
 		return kept
 	}
 	for module := range incomplete {
-		if reason := held[module]; reason.Reason == dataBusy && last.Has(module) {
-			kept = kept.WithoutWorkloads(module)
-			reason.Remedy = "the push stops it; mesh doctor shows how it gets its data back"
-			held[module] = reason
-		}
+		kept = kept.WithoutWorkloads(module)
 	}
 	return kept
 }

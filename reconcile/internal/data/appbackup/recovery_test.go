@@ -196,8 +196,8 @@ func TestPushDuringARecoveryStopsAModuleThatLacksItsData(t *testing.T) {
 	if !slices.ContainsFunc(plan.Warnings, func(w api.PlanWarning) bool { return strings.Contains(w.Message, ahead) }) {
 		t.Errorf("warnings = %+v, want one with %q", plan.Warnings, ahead)
 	}
-	if len(plan.Blocked) != 1 || !strings.HasPrefix(plan.Blocked[0].Remedy, "the push stops it") {
-		t.Errorf("blocked = %+v, want shop, and that the push stops it", plan.Blocked)
+	if len(plan.Blocked) != 1 || !strings.HasPrefix(plan.Blocked[0].Remedy, "mesh doctor") {
+		t.Errorf("blocked = %+v, want shop, with no advice to restore it by hand", plan.Blocked)
 	}
 
 	m.log = nil
