@@ -3,6 +3,8 @@ package appbackup
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -81,6 +83,18 @@ WHERE awaited -> $1::text ?| $2::text[]`, r.Module, kinds)
 }
 
 func (a awaitedData) includes(module string) bool { return len(a[module]) > 0 }
+
+// checkAwaited reports the modules that wait for their data, including those that have not been deployed again.
+func (p *planner) checkAwaited() (findings []api.Finding) {
+	awaited, deployed := p.settings.Awaited, p.ModulesWithData()
+	for _, module := range slices.Sorted(maps.Keys(awaited)) {
+		inUse := len(p.Assigned[module]) > 0 || slices.Contains(deployed, module)
+		if inUse && awaited.includes(module) && !p.settings.excludes(module) {
+			findings = append(findings, awaited.pausedFinding(module))
+		}
+	}
+	return findings
+}
 
 func (a awaitedData) pausedFinding(module string) api.Finding {
 	return api.Finding{

@@ -2,6 +2,7 @@ package appbackup
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -65,4 +66,24 @@ func TestRestoreAfterARestoreFromAFileRecreatesTheDatabaseAndImages(t *testing.T
 	m.wantFindings()
 	m.serving = true
 	m.wantNoLostWrites()
+}
+
+func TestDoctorNamesTheLostDataOfAModuleThatIsNotDeployedAgain(t *testing.T) {
+	m := newMesh(t)
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: "n1"}, false)
+	})
+	current, err := readSettings(t.Context(), m.Store)
+	m.check(err)
+	p, err := newPlanner(t.Context(), m.Store, current)
+	m.check(err)
+
+	clear(p.Deployed) // as after the installer's first declaration
+	if got := p.checkAwaited(); len(got) != 1 || !strings.HasPrefix(got[0].Fix, "mesh backup restore shop --only files;") {
+		t.Errorf("findings = %+v, want the restore of shop's files", got)
+	}
+	clear(p.Assigned)
+	if got := p.checkAwaited(); len(got) > 0 {
+		t.Errorf("findings after its removal = %+v, want none", got)
+	}
 }

@@ -177,7 +177,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	if err != nil {
 		return nil, err
 	}
-	findings = slices.Concat(findings, checkLocalTarget(current), p.checkHosts(), uncovered, emptied)
+	findings = slices.Concat(findings, checkLocalTarget(current), p.checkHosts(), uncovered, emptied, p.checkAwaited())
 	missed, err := readMissed(ctx, c.Store)
 	if err != nil {
 		return nil, err
@@ -189,9 +189,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	for _, m := range modules {
 		findings = append(findings, p.checkTrial(m)...)
 		switch due := missedTime(current, missed[m.Module], c.Clock.Now()); {
-		case !m.Scheduled:
-		case current.Awaited.includes(m.Module):
-			findings = append(findings, current.Awaited.pausedFinding(m.Module))
+		case !m.Scheduled, current.Awaited.includes(m.Module):
 		case m.LastRun != nil && m.LastRun.State == api.RunFailed:
 			findings = append(findings, api.Finding{
 				Check: "backup.failed", Event: "backup.failed", Severity: extension.SeverityWarning,
