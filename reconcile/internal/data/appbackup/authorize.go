@@ -14,7 +14,7 @@ func (r *run) authorize(c *extension.MethodContext) error {
 	switch {
 	case !c.Scope.Limited:
 		return nil
-	case r.Kind == api.RunMove, slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == actionRelocate }):
+	case r.Kind == api.RunMove, slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == actionRelocate && !s.Move.OnlyCreates }):
 		reason = "moves the module or its database"
 	case slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == actionEnvironment }):
 		reason = "adds an environment"

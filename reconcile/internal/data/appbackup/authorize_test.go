@@ -1,11 +1,15 @@
 package appbackup
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -29,4 +33,24 @@ func TestModuleAdministratorRestoresOnlyInPlace(t *testing.T) {
 	run, err := api.BackupRestore.Do(t.Context(), owner, restore("", api.OnlyFiles))
 	m.check(err)
 	m.wantRun(run, "", "n1 restore.stage, n1 stop shop, n1 restore.swap, n1 start shop, n1 restore.commit")
+}
+
+func TestModuleAdministratorRestoresAMissingDatabaseOnlyOnItsServer(t *testing.T) {
+	m := newReplicatedMesh(t)
+	m.wantSuccess(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
+	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+		return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: "n2"}, false)
+	})
+	m.exec(`INSERT INTO mesh.operators (name, token_sha256, actions) VALUES ('owner', sha256('token'), '{}')`)
+	m.exec(`INSERT INTO mesh.grants (operator, role, scope, granted_by) VALUES ('owner', 'admin', 'module/shop', '')`)
+	owner := m.As(extension.Caller{Name: "owner"})
+
+	elsewhere := restoreOf("")
+	elsewhere.Provider = "postgres@n4"
+	if _, err := api.BackupRestore.Do(t.Context(), owner, elsewhere); !strings.Contains(fmt.Sprint(err), "this restore moves the module") {
+		t.Errorf("restore on another server: error = %v, want a refusal", err)
+	}
+	run, err := api.BackupRestore.Do(t.Context(), owner, restoreOf(""))
+	m.check(err)
+	m.wantSuccess(run)
 }

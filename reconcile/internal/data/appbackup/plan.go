@@ -219,7 +219,7 @@ func (p *planner) planRestore(ctx context.Context, in api.RestoreIn, backup api.
 			return nil, err
 		}
 	}
-	if err := p.createAwaitedDatabases(ctx, in.Module, databases, &c.move); err != nil {
+	if err := p.createMissingDatabases(in.Module, databases, &c.move); err != nil {
 		return nil, err
 	}
 	for _, part := range databases {

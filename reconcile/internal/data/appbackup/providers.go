@@ -3,7 +3,6 @@ package appbackup
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -99,33 +98,13 @@ func (p *planner) createOnNewServers(module string, dumps []api.BackupPart, m *r
 	return nil
 }
 
-// awaitsLostDatabase reports whether a module's database was lost with a machine of a restored mesh, and has not been restored.
-func (p *planner) awaitsLostDatabase(ctx context.Context, module string) (bool, error) {
-	if slices.Contains(p.settings.Awaited[module], api.OnlyDatabase) {
-		return true, nil
-	}
-	if !slices.Contains(p.Incomplete[module], api.OnlyDatabase) {
-		return false, nil
-	}
-	state, err := readRecovery(ctx, p.q)
-	if errors.Is(err, errNoRecovery) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	return state.IsUnfinished(module), nil
-}
-
-// createAwaitedDatabases makes a restore create the lost databases that it does not relocate, on their present servers.
-func (p *planner) createAwaitedDatabases(ctx context.Context, module string, dumps []api.BackupPart, m *relocation) error {
-	lost, err := p.awaitsLostDatabase(ctx, module)
-	if err != nil {
-		return err
-	}
-	if !lost {
+// createMissingDatabases makes a restore create the databases that it does not relocate, if the module waits for them. Their server
+// may be a new machine, or the destination of a restore that failed before it had created them.
+func (p *planner) createMissingDatabases(module string, dumps []api.BackupPart, m *relocation) error {
+	if !slices.Contains(slices.Concat(p.settings.Awaited[module], p.Incomplete[module]), api.OnlyDatabase) {
 		return nil
 	}
+	m.OnlyCreates = m.Module == ""
 	for _, dump := range dumps {
 		provision := p.ProvisionOf(dump.Provider, dump.Node)
 		current := p.WithProvision(p.Databases(module), provision)

@@ -30,6 +30,9 @@ type relocation struct {
 	databaseMove                // zero if the databases stay
 	More         []databaseMove `json:"more,omitempty"` // those of further provisions
 	Back         bool           `json:"back,omitempty"` // it undoes another, so the databases exist
+
+	// OnlyCreates is set if the request moves nothing, and the databases are created where they are assigned already.
+	OnlyCreates bool `json:"onlyCreates,omitempty"`
 }
 
 type databaseMove struct {

@@ -139,19 +139,14 @@ func (r *Progress) Start(ctx context.Context, c *extension.MethodContext, in api
 	return nil
 }
 
-// IsUnfinished reports whether the recovery has yet to bring a module back.
-func (r *Progress) IsUnfinished(module string) bool {
-	m := r.Modules[module]
-	return m != nil && m.State != api.StepDone
-}
-
 // ContinuingModules returns the modules whose recovery continues by itself, now or once its obstacle is gone.
 func (r *Progress) ContinuingModules() []string {
 	if !r.IsActive() {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Modules)), func(name string) bool {
-		return !r.IsUnfinished(name) || r.Modules[name].State == api.StepFailed
+		state := r.Modules[name].State
+		return state == api.StepDone || state == api.StepFailed
 	})
 }
 
