@@ -23,6 +23,9 @@ import (
 // Seeds 8 to 11 have each kind of provider, and three of them complete a restore, which a mutant requires.
 func TestHistory(t *testing.T) { checkHistories(t, 8, 4) }
 
+// In this history, a restore fails while it recreates a removed module on another node. The doctor's command must then finish it.
+func TestHistoryRepeatsAFailedRecreation(t *testing.T) { checkHistories(t, 64, 1) }
+
 func TestSoakHistory(t *testing.T) { checkHistories(t, 1, testenv.Scale(30, 2000)) }
 
 // checkHistories runs the histories of count seeds, or those that MESH_HISTORY selects, as FIRST or FIRST-LAST.

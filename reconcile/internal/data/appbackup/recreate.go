@@ -87,6 +87,10 @@ func (p *planner) chooseOrigins(in request) (map[string]string, error) {
 	case len(former) == 0:
 		former = []string{""}
 	}
+	isRepeated := len(p.Incomplete[in.Module]) > 0
+	if assigned := p.Assigned[in.Module]; isRepeated && len(former) == 1 && len(assigned) == 1 {
+		in.To = cmp.Or(in.To, assigned[0]) // where the failed restore was to put it
+	}
 	origins := map[string]string{}
 	for _, origin := range former {
 		node := cmp.Or(in.To, origin)
