@@ -13,6 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
@@ -201,8 +202,14 @@ func TestPushDuringARecoveryStopsAModuleThatLacksItsData(t *testing.T) {
 	}
 
 	m.log = nil
-	m.pushBehind()
+	do(m, api.DeliveryPush, api.PushIn{Plans: map[string]string{"n1": plan.Hash}})
 	m.wantRecovery(api.RunSucceeded, "done shop: running, with its data", "done worker: running")
+	pushed, err := store.Value[api.Release](t.Context(), m.Store, "read the push's release",
+		`SELECT status FROM mesh.releases WHERE module = 'shop' AND status->>'reason' = 'push'`)
+	m.check(err)
+	if slices.ContainsFunc(pushed.Steps, func(s api.ReleaseStep) bool { return s.Node == "n2" }) {
+		t.Errorf("steps = %+v, want none on n2, whose provider would refuse a login for the lost database", pushed.Steps)
+	}
 	if started := slices.Index(m.log, "n1 start shop"); started < slices.Index(m.log, "n2 restore.swap") {
 		t.Errorf("the hosts did %q, want shop to start only after its restore", m.log)
 	}

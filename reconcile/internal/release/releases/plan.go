@@ -159,6 +159,9 @@ func (p *planner) prepare(module string, replicas []string) {
 	}
 	consumers := map[string]map[string][]string{} // by the provider's module and node
 	for _, node := range replicas {
+		if p.isStoppedAfterRestore(module, node) {
+			continue
+		}
 		alone := module != p.Module || !p.Targets[node].Whole
 		for _, used := range p.Targets[node].Providers[module] {
 			if alone || len(due) > 0 || used.Node != node {
@@ -173,6 +176,13 @@ func (p *planner) prepare(module string, replicas []string) {
 		p.planProvider(name, module, consumers[name], len(due) > 0)
 	}
 	p.steps = append(p.steps, due...)
+}
+
+// isStoppedAfterRestore reports whether the first push to a node of a restored mesh leaves a replica stopped. It needs no login, which
+// its provider would refuse if the database was lost.
+func (p *planner) isStoppedAfterRestore(module, node string) bool {
+	last := p.last[node]
+	return last.Restored && slices.Contains(p.stopped, module) && last.Modules[module] == p.Targets[node].state().Modules[module]
 }
 
 // lacksLoginUntilPushed reports whether a module's job on a node needs a provider that may lack its login, and that cannot
