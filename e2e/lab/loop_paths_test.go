@@ -80,6 +80,8 @@ func (s sites) checkScenario(c releaseScenario, module site, holdsBack bool, rel
 		restore = c.disturb(s, module.name)
 	}
 	commit := release()
+	// A held module has no release whose result awaitHistory could wait for.
+	s.waitFor("the events of "+module.name+" arrive", func() bool { return len(s.inbox.read(eventsOf(module.name))) >= len(want.events) })
 	s.awaitHistory(module.name)
 	restore()
 	if got := s.observe(module, commit); fmt.Sprintf("%q", got) != fmt.Sprintf("%q", want) {
