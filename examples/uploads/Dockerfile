@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-ARG BASE=node:22-slim
+ARG BASE=node:26-slim
 
 FROM $BASE AS build
 WORKDIR /app
