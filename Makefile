@@ -9,8 +9,8 @@ PROGRAMS := mesh mesh-controller mesh-catalogue mesh-builder mesh-host mesh-regi
 VERSION  := $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 GOENV    := scripts/machine go; . scripts/goenv;
 GOBUILD  := go build -ldflags '-s -w -X main.version=$(VERSION)'
-GOLANGCI := v2.15.0
-NFPM     := v2.48.0
+GOLANGCI := v2.16.0
+NFPM     := v2.49.1
 CONCURRENT := ./internal/bus ./internal/network/ingress/... ./internal/protocol/stream ./reconcile/work ./reconcile/extension \
 	./reconcile/dispatch ./reconcile/internal/network/streams ./reconcile/host/commands ./reconcile/host/services \
 	./reconcile/host/internal/runner

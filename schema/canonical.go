@@ -3,11 +3,10 @@ package schema
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	jsonv1 "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
-	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
 // Encode is like [Canonical], but leaves keys unsorted and numbers as written. It is faster, and enough for storing v.

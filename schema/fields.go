@@ -1,13 +1,12 @@
 package schema
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 type jsonKind = jsontext.Kind

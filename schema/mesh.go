@@ -3,13 +3,12 @@ package schema
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Mesh is a mesh.json: the operator-managed configuration of a whole mesh, without derived state. A nil list

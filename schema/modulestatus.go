@@ -2,9 +2,8 @@ package schema
 
 import (
 	"bytes"
+	"encoding/json"
 	"time"
-
-	json "github.com/go-json-experiment/json/v1"
 )
 
 // InventoryModules is a key in a report's inventory. Its value maps each module's name to its [ModuleStatus].

@@ -2,10 +2,9 @@ package schema
 
 import (
 	"cmp"
+	jsonv1 "encoding/json"
+	"encoding/json/v2"
 	"reflect"
-
-	"github.com/go-json-experiment/json"
-	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
 // documentKind identifies the type of document being parsed.

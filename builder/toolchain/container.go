@@ -28,7 +28,7 @@ type Container struct {
 	Engine   *engine.Engine
 	Registry *registry.Client
 	Owner    string // the builder's name, used in volume names and image tags
-	Image    string // toolchain image, such as "docker.io/library/golang:1.26@sha256:…"; may also be an image that Mesh built
+	Image    string // toolchain image, such as "docker.io/library/golang:1.27@sha256:…"; may also be an image that Mesh built
 	Proxy    string // package mirror URL; "" uses the language's default
 	Private  string // GOPRIVATE: Go modules to fetch from their repositories
 	CABundle string // CA bundle file for downloads; "" uses the toolchain image's CAs

@@ -2,9 +2,8 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
-
-	json "github.com/go-json-experiment/json/v1" // like encoding/json, but decodes a large plan twice as fast
 )
 
 // Caller sends a request body to a controller and returns the response body.

@@ -1,12 +1,11 @@
 package command
 
 import (
+	"encoding/json/v2"
 	"fmt"
 	"reflect"
 	"slices"
 	"time"
-
-	"github.com/go-json-experiment/json"
 )
 
 // Lanes are a host's command queues. Each has its own fixed set of workers, so a busy lane does not delay the

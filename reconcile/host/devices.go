@@ -2,6 +2,7 @@ package host
 
 import (
 	"cmp"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,8 +13,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/go-json-experiment/json"
 
 	"github.com/mesh-control/mesh/internal/protocol/gpufault"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mig"

@@ -20,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-const releaseGo = "local.mesh/golang:1.26"
+const releaseGo = "local.mesh/golang:1.27"
 
 // firstUse is a mesh that has imported the program of mesh-redis, and has no Go.
 type firstUse struct {

@@ -23,8 +23,8 @@ func TestCheckGoRefusesOnlyAnOldGoThatWouldBeUsed(t *testing.T) {
 		want   string
 	}{
 		{fromSource, "echo go1.19.8", "is go1.19.8, which is too old"},
-		{fromSource, "echo go1.26.7 X:nodwarf5", "is go1.26.7, which is too old"},
-		{fromSource, "echo 'go: download go1.26.8: toolchain not available' >&2; exit 1", "toolchain not available"},
+		{fromSource, "echo go1.26.8 X:nodwarf5", "is go1.26.8, which is too old"},
+		{fromSource, "echo 'go: download go1.27.0: toolchain not available' >&2; exit 1", "toolchain not available"},
 		{fromSource, "", "go is not installed"},
 		{fromSource, "echo go1.99.0", "<nil>"},
 		{fromSource, "echo devel go1.99-abc", "<nil>"},

@@ -10,7 +10,7 @@ import (
 )
 
 // minimumGo is the version in Mesh's go.mod.
-const minimumGo = "go1.26.8"
+const minimumGo = "go1.27.0"
 
 // RemedyGo is the hint for an error of [CheckGo]. Debian's package golang is too old.
 const RemedyGo = "install " + minimumGo + " or later from https://go.dev/dl/, or use Mesh's packages, which need no Go"

@@ -18,7 +18,7 @@ import (
 )
 
 // ToolchainReference is the name of the official Go image, without a tag. [Toolchain] assembles a local
-// substitute under this name, tagged with a version such as 1.26.
+// substitute under this name, tagged with a version such as 1.27.
 const ToolchainReference = "docker.io/library/golang"
 
 // buildCache is the path of GOCACHE in a builder's toolchain containers.
@@ -59,7 +59,7 @@ func (s System) Toolchain(ctx context.Context, cache string) (Image, error) {
 	})
 }
 
-// majorMinor shortens go1.26.8 to 1.26.
+// majorMinor shortens go1.27.5 to 1.27.
 func majorMinor(version string) string {
 	parts := strings.SplitN(strings.TrimPrefix(version, "go"), ".", 3)
 	return strings.Join(parts[:min(2, len(parts))], ".")

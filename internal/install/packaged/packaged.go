@@ -34,7 +34,7 @@ var BuiltAtFirstUse = []string{"mesh-mysql", "mesh-redis", "postgres-cluster", "
 // Index lists a directory's programs.
 type Index struct {
 	Arch      string            `json:"arch"`
-	Toolchain string            `json:"toolchain"` // such as go1.26.8
+	Toolchain string            `json:"toolchain"` // such as go1.27.5
 	Modules   map[string]Module `json:"modules"`
 }
 

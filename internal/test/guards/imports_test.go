@@ -45,10 +45,11 @@ var onlyImportedBy = []struct {
 	{"github.com/bougou/go-ipmi", []string{"internal/programs/netboot/"}, "only a site calls BMCs"},
 	{"github.com/diskfs/go-diskfs", []string{"internal/programs/netboot/"}, "only the ramdisk writes partitions"},
 	{"github.com/charmbracelet", []string{"reconcile/internal/observe/dashboard/screen"}, "one package guards the terminal emulator against its input"},
+	{"charm.land/cvt", []string{"reconcile/internal/observe/dashboard/screen"}, "one package guards the terminal emulator against its input"},
 	{"github.com/coder/websocket", []string{"reconcile/internal/observe/dashboard"}, "only the dashboard's terminal uses WebSockets"},
 }
 
-var terminalLibraries = []string{"github.com/charmbracelet", "github.com/coder/websocket"}
+var terminalLibraries = []string{"charm.land/cvt", "github.com/charmbracelet", "github.com/coder/websocket"}
 
 // neverLinks lists the packages that each package must not import, directly or indirectly.
 var neverLinks = []struct {

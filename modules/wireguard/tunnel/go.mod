@@ -1,10 +1,10 @@
 module github.com/mesh-control/mesh/modules/wireguard/tunnel
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/vishvananda/netlink v1.3.1
-	golang.org/x/sys v0.32.0
+	golang.org/x/sys v0.51.0
 	golang.zx2c4.com/wireguard v0.0.0-20261024220952-b3bc704ef0ee
 	golang.zx2c4.com/wireguard/wgctrl v0.0.0-20241231184526-a9ab2273dd10
 )

@@ -3,7 +3,6 @@ package bmc
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,8 +10,7 @@ import (
 	"time"
 
 	"github.com/stmcginnis/gofish"
-	"github.com/stmcginnis/gofish/common"
-	"github.com/stmcginnis/gofish/redfish"
+	"github.com/stmcginnis/gofish/schemas"
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
@@ -20,7 +18,7 @@ import (
 
 type redfishSession struct {
 	client *gofish.APIClient
-	system *redfish.ComputerSystem
+	system *schemas.ComputerSystem
 }
 
 // loginCheck turns a rejected login into ErrLogin, which gofish would flatten into the text of a collection's error.
@@ -69,9 +67,9 @@ func openRedfish(ctx context.Context, address *url.URL, fingerprint string, logi
 	return s, nil
 }
 
-func findSystem(client *gofish.APIClient, address *url.URL) (*redfish.ComputerSystem, error) {
+func findSystem(client *gofish.APIClient, address *url.URL) (*schemas.ComputerSystem, error) {
 	if address.Path != "" {
-		return redfish.GetComputerSystem(client, address.Path)
+		return schemas.GetComputerSystem(client, address.Path)
 	}
 	systems, err := client.Service.Systems()
 	switch {
@@ -88,7 +86,7 @@ func findSystem(client *gofish.APIClient, address *url.URL) (*redfish.ComputerSy
 func (s *redfishSession) uuids(context.Context) []string { return []string{s.system.UUID} }
 
 func (s *redfishSession) isOn(context.Context) (bool, error) {
-	system, err := redfish.GetComputerSystem(s.client, s.system.ODataID)
+	system, err := schemas.GetComputerSystem(s.client, s.system.ODataID)
 	if err != nil {
 		return false, err
 	}
@@ -96,52 +94,35 @@ func (s *redfishSession) isOn(context.Context) (bool, error) {
 	if system.PowerState == "" {
 		return false, errors.New("the BMC reports no power state")
 	}
-	return system.PowerState != redfish.OffPowerState, nil
+	return system.PowerState != schemas.OffPowerState, nil
 }
 
 func (s *redfishSession) setPower(_ context.Context, on bool) error {
-	kind := redfish.ForceOffResetType
+	kind := schemas.ForceOffResetType
 	if on {
-		kind = redfish.OnResetType
+		kind = schemas.OnResetType
 	}
-	err := s.system.Reset(kind)
+	_, err := s.system.Reset(kind)
 	if refusalStatus(err) != http.StatusPreconditionFailed {
 		return err
 	}
 	s.system.DisableEtagMatch(true) // Dell's iDRAC 10 refuses If-Match in an action
 	defer s.system.DisableEtagMatch(false)
-	return s.system.Reset(kind)
+	_, err = s.system.Reset(kind)
+	return err
 }
 
-// bootFromNetworkOnce leaves the boot mode to the machine, which knows it. Dell's iDRAC 10 accepts the override only in the system's
-// settings resource. That is the second choice, unlike in later versions of gofish, because other BMCs refuse it there.
+// bootFromNetworkOnce leaves the boot mode to the machine, which knows it. If the system refuses the override, as in Dell's iDRAC 10,
+// gofish writes it to the system's settings resource.
 func (s *redfishSession) bootFromNetworkOnce(context.Context, string) error {
-	boot := redfish.Boot{
-		BootSourceOverrideEnabled: redfish.OnceBootSourceOverrideEnabled, BootSourceOverrideTarget: redfish.PxeBootSourceOverrideTarget,
-	}
-	refusal := s.system.SetBoot(boot)
-	var links struct {
-		Settings common.Settings `json:"@Redfish.Settings"`
-	}
-	_ = json.Unmarshal(s.system.RawData, &links) // gofish has parsed it
-	path := links.Settings.SettingsObject.String()
-	if refusalStatus(refusal) == 0 || path == "" {
-		return refusal
-	}
-	var settings common.Entity
-	err := settings.Get(s.client, path, &struct{}{}) // for its ETag
-	if err == nil {
-		err = settings.Patch(path, struct{ Boot redfish.Boot }{boot})
-	}
-	if err != nil {
-		return fmt.Errorf("%w; and at %s: %w", refusal, path, err)
-	}
-	return nil
+	return s.system.SetBoot(&schemas.Boot{
+		BootSourceOverrideEnabled: schemas.OnceBootSourceOverrideEnabled, BootSourceOverrideTarget: schemas.PxeBootSource,
+	})
 }
 
 // refusalStatus returns the HTTP status of a BMC's error, or 0.
 func refusalStatus(err error) int {
-	if refusal, ok := errors.AsType[*common.Error](err); ok {
+	if refusal, ok := errors.AsType[*schemas.Error](err); ok {
 		return refusal.HTTPReturnedStatusCode
 	}
 	return 0

@@ -113,7 +113,7 @@ func registryUnmapCommand(a *cli.App) *cobra.Command {
 		Long: "Remove the mapping from an image name to an imported image, so that later builds pull the public\n" +
 			"image.\n\n" +
 			"Before you unmap a database image, check that the public one can read the existing data.",
-		Example: "  mesh registry unmap golang:1.26",
+		Example: "  mesh registry unmap golang:1.27",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {

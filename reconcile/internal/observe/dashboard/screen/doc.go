@@ -1,7 +1,7 @@
 // Package screen emulates the dashboard's terminal. It turns a program's output into lines of styled text, and a
 // browser's keys into the program's input.
 //
-// The emulator is github.com/charmbracelet/x/vt. It runs in the controller, so Mesh builds with Go alone, the browser
+// The emulator is charm.land/cvt. It runs in the controller, so Mesh builds with Go alone, the browser
 // receives only text and colours, and the content security policy needs no exception.
 //
 // # Untrusted output

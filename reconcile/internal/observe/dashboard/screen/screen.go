@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"charm.land/cvt"
 	uv "github.com/charmbracelet/ultraviolet"
 	"github.com/charmbracelet/x/ansi"
 	"github.com/charmbracelet/x/ansi/parser"
-	"github.com/charmbracelet/x/vt"
 )
 
 // Term is the value of TERM for programs that write to a [Screen].
@@ -34,7 +34,7 @@ type Screen struct {
 	changed chan struct{}
 
 	mu       sync.Mutex
-	emulator *vt.Emulator
+	emulator *cvt.Emulator
 	parser   *ansi.Parser
 	err      error // the first failure, after which nothing is emulated
 	state
@@ -62,7 +62,7 @@ type savedGrid struct {
 // New returns an empty screen. It writes keys, and responses to the program's queries, to input, which must not block.
 func New(rows, columns int, input io.Writer) *Screen {
 	rows, columns = limitSize(rows, columns)
-	s := &Screen{input: input, changed: make(chan struct{}, 1), emulator: vt.NewEmulator(columns, rows), parser: ansi.NewParser()}
+	s := &Screen{input: input, changed: make(chan struct{}, 1), emulator: cvt.NewEmulator(columns, rows), parser: ansi.NewParser()}
 	// The emulator would block on a response that nothing reads.
 	_ = s.emulator.InputPipe().(io.Closer).Close()
 	s.parser.SetDataSize(1) // strings, such as titles, are ignored
