@@ -186,8 +186,7 @@ func addCGOHintToError(s plan.Step, err error) error {
 
 // classifyCompileError adds a reason code and a remedy to a compilation error that has none.
 func classifyCompileError(err error) error {
-	var known *fault.Error
-	if errors.As(err, &known) {
+	if _, ok := errors.AsType[*fault.Error](err); ok {
 		return err
 	}
 	if packed := classifyPackError(err); packed != err { //nolint:errorlint // tests whether classifyPackError wrapped it

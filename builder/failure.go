@@ -53,10 +53,9 @@ const remedyDiskShort = "free up disk space on the builder's node, or reduce the
 // toBuildError converts an error to the outcome and error of a build result.
 func toBuildError(err error) (schema.Outcome, *schema.BuildError) {
 	out := &schema.BuildError{Reason: ReasonInternal, Message: err.Error()}
-	var f *fault.Error
 	if errors.Is(err, registry.ErrUntrusted) { // whichever step needed the image
 		out.Reason, out.Remedy = ReasonUntrusted, remedyUntrusted
-	} else if errors.As(err, &f) {
+	} else if f, ok := errors.AsType[*fault.Error](err); ok {
 		out.Reason, out.Remedy = f.Reason, f.Remedy
 		if f.Refused {
 			return schema.OutcomeRefused, out

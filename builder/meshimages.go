@@ -79,8 +79,7 @@ func meshBuiltBaseImages(m *schema.Manifest) map[string]string {
 
 // classifyUpstreamError adds a reason code and a remedy to an error from resolving or pulling an image.
 func classifyUpstreamError(err error) error {
-	var missing *registry.UnpublishedError
-	if errors.As(err, &missing) {
+	if missing, ok := errors.AsType[*registry.UnpublishedError](err); ok {
 		return fault.Failed(ReasonUnpublished, "mesh build "+missing.Module+", then build this module again", "%w", err)
 	}
 	if status, ok := errors.AsType[*registry.StatusError](err); ok && status.Status == http.StatusTooManyRequests {

@@ -208,7 +208,7 @@ func (r *testRig) importRelabelled(reference, platform string) {
 		config.Architecture = arch
 		image, err := mutate.ConfigFile(native, config)
 		noError(r.t, err)
-		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: config.Platform()}})
+		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Platform: config.Platform()})
 	}
 	dir := r.t.TempDir()
 	_, err = layout.Write(dir, mutate.AppendManifests(empty.Index, mutate.IndexAddendum{Add: index}))

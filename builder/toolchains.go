@@ -111,8 +111,7 @@ func (r *buildRun) ownToolchain(ctx context.Context, language string) (bundleToo
 	if contained && language == compile.Go && errors.Is(err, releasefile.ErrNoURL) {
 		return publicGo(ctx, c)
 	}
-	var missing *registry.UnpublishedError
-	if errors.As(err, &missing) {
+	if _, ok := errors.AsType[*registry.UnpublishedError](err); ok {
 		return bundleToolchain{}, classifyUpstreamError(fmt.Errorf("resolve the %s toolchain image: %w", language, err))
 	}
 	if err != nil {

@@ -71,7 +71,7 @@ func (s *signingRegistry) push(repository string) string {
 		config := valueOf(image.ConfigFile())
 		config.OS, config.Architecture = "linux", arch
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
-			Add: valueOf(mutate.ConfigFile(image, config)), Descriptor: v1.Descriptor{Platform: config.Platform()},
+			Add: valueOf(mutate.ConfigFile(image, config)), Platform: config.Platform(),
 		})
 	}
 	reference := s.host + "/acme/" + repository + ":1"

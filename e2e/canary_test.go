@@ -141,7 +141,7 @@ func (l testMesh) collectLogs() string {
 	if err != nil || files < 3 {
 		l.t.Fatalf("found %d log files, want at least 3: %v", files, err)
 	}
-	for _, id := range strings.Fields(l.mustRun("docker", "ps", "-aq", "--filter", "label=mesh.node="+node)) {
+	for id := range strings.FieldsSeq(l.mustRun("docker", "ps", "-aq", "--filter", "label=mesh.node="+node)) {
 		output += l.mustRun("sh", "-c", "docker logs "+id+" 2>&1")
 	}
 	return output

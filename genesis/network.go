@@ -7,7 +7,6 @@ import (
 	"net/netip"
 
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
-	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -66,7 +65,7 @@ func (in *installSteps) withGoProxyAllowed(ctx context.Context, build func(conte
 		return "", err
 	}
 	chain := preflight.InstallerChain(in.Layout())
-	if err := chain.Allow(ctx, []netfilter.Destination{{Address: address, Port: firewall.Port{Protocol: "tcp", Number: in.Ports.Git}}}); err != nil {
+	if err := chain.Allow(ctx, []netfilter.Destination{{Address: address, Protocol: "tcp", Number: in.Ports.Git}}); err != nil {
 		fmt.Fprintf(in.Out, "      warning: %v\n", err) // the operator's own rules may suffice
 	}
 	note, err := build(ctx)

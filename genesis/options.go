@@ -22,7 +22,7 @@ const (
 // applyDefaults fills unset options from the existing installation, then from the defaults.
 // [Installer.Preflight] reports options that conflict with the existing installation.
 func (in *installSteps) applyDefaults() error {
-	existing := &installation.Installation{Options: installation.Options{Dir: in.Dir}}
+	existing := &installation.Installation{Dir: in.Dir}
 	if err := existing.LoadSavedOptions(); err != nil {
 		return err
 	}

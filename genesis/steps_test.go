@@ -12,7 +12,7 @@ import (
 )
 
 // restoringSteps is the state of an [Installer] during a restore.
-var restoringSteps = installSteps{Installation: installation.Installation{Restoring: true}}
+var restoringSteps = installSteps{Restoring: true}
 
 func (in *Installer) layout() layout.Layout { return layout.Layout{Dir: in.Dir} }
 

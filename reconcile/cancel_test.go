@@ -1,6 +1,7 @@
 package reconcile_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -27,11 +28,9 @@ func (m *mesh) startCancellableBuilder(node string, started chan<- string, paths
 		}
 		work.Say(schema.PhaseClone, "cloning "+work.Path)
 		started <- work.ID
-		for _, path := range paths {
-			if work.Path == path {
-				waitUntil(m.t, "the build is cancelled", work.Cancelled)
-				return cancelledResult(work.Job)
-			}
+		if slices.Contains(paths, work.Path) {
+			waitUntil(m.t, "the build is cancelled", work.Cancelled)
+			return cancelledResult(work.Job)
 		}
 		return successfulBuildFunc("1")(work.Job)
 	})

@@ -62,7 +62,7 @@ func newKeyedMesh(t *testing.T) keyedMesh {
 		m.assign(module, "n1")
 	}
 	m.assign("worker", "n2")
-	mustCall(m.mesh, api.ConfigChange, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: "shop"}, Set: map[string]string{"TOKEN": "unchanged"}})
+	mustCall(m.mesh, api.ConfigChange, api.ConfigChangeIn{Module: "shop", Set: map[string]string{"TOKEN": "unchanged"}})
 	m.pushAndApply("n1", "n2")
 	return m
 }
@@ -262,7 +262,7 @@ func TestNewKeysReplaceLoginsAndKeepSecretsAndVersions(t *testing.T) {
 	if m.n1.file("postgres/secret.superuser") == superuser {
 		t.Error("the password of PostgreSQL's superuser was kept")
 	}
-	if got := mustCall(m.mesh, api.ConfigGet, api.ConfigGetIn{ConfigRef: api.ConfigRef{Module: "shop"}, Name: "TOKEN"}).Value; got != "unchanged" {
+	if got := mustCall(m.mesh, api.ConfigGet, api.ConfigGetIn{Module: "shop", Name: "TOKEN"}).Value; got != "unchanged" {
 		t.Errorf("the config value = %q, want unchanged", got)
 	}
 	if !maps.Equal(m.n1.applied.Modules, before.Modules) {
@@ -407,7 +407,7 @@ func TestNewKeysChangeNothingWhenRefused(t *testing.T) {
 		if status := m.status(); !status.Replaced.IsZero() || len(status.Nodes) > 0 {
 			t.Errorf("status = %+v, want no replacement", status)
 		}
-		mustCall(m.mesh, api.ConfigGet, api.ConfigGetIn{ConfigRef: api.ConfigRef{Module: "shop"}, Name: "TOKEN"})
+		mustCall(m.mesh, api.ConfigGet, api.ConfigGetIn{Module: "shop", Name: "TOKEN"})
 	}
 	leaked := m.enableBackups()
 	wantRefusal(newkeys.BackupKey{}, "needs a new one")

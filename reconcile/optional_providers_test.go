@@ -53,7 +53,7 @@ func TestOptionalProviderIsMeshsOwnAndBuiltOnlyWhenNeeded(t *testing.T) {
 	}
 
 	for module, own := range map[string]bool{"mesh-redis": true, "mesh-mysql": false, "redis": false} {
-		_, configErr := api.ConfigChange.Do(t.Context(), m, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: module}, Set: map[string]string{"A": "b"}})
+		_, configErr := api.ConfigChange.Do(t.Context(), m, api.ConfigChangeIn{Module: module, Set: map[string]string{"A": "b"}})
 		_, removeErr := api.ModuleRemove.Do(t.Context(), m, api.ModuleRemoveIn{Module: module, DryRun: true})
 		for _, err := range []error{configErr, removeErr} {
 			if (err != nil) != own || strings.Contains(fmt.Sprint(err), "is part of Mesh") != own {

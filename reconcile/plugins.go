@@ -22,7 +22,7 @@ func (c Config) loadedPlugins() loadedplugins.Controller {
 
 // overrideWeights applies [File.PlacingWeights].
 func (s *Scheduler) overrideWeights(list string) error {
-	for _, pair := range strings.Fields(strings.ReplaceAll(list, ",", " ")) {
+	for pair := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
 		id, number, _ := strings.Cut(pair, "=")
 		weight, err := strconv.ParseFloat(number, 64)
 		if err != nil || id == "" || math.IsNaN(weight) || math.IsInf(weight, 0) {

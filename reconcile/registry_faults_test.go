@@ -1,6 +1,7 @@
 package reconcile_test
 
 import (
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -155,9 +156,7 @@ func TestLongRegistryMoveRecoversFromFaults(t *testing.T) {
 			answer := httptest.NewRecorder()
 			pass.ServeHTTP(answer, r)
 			answer.Header().Del("Content-Length")
-			for key, values := range answer.Header() {
-				w.Header()[key] = values
-			}
+			maps.Copy(w.Header(), answer.Header())
 			w.WriteHeader(answer.Code)
 			_, _ = w.Write(answer.Body.Bytes()[:answer.Body.Len()/2])
 		},

@@ -357,8 +357,7 @@ type permanentError struct{ error }
 func (p permanentError) Unwrap() error { return p.error }
 
 func isRetryableError(err error) bool {
-	var status *StatusError
-	if errors.As(err, &status) {
+	if status, ok := errors.AsType[*StatusError](err); ok {
 		return status.Status == http.StatusTooManyRequests ||
 			(status.Status >= 500 && status.Status != http.StatusNotImplemented)
 	}

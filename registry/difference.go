@@ -115,9 +115,7 @@ func describeConfigDifference(first, second string) (string, error) {
 			return "", err
 		}
 		delete(document, "config")
-		for key, value := range document {
-			fields[i][key] = value
-		}
+		maps.Copy(fields[i], document)
 	}
 	for _, pair := range [][2]map[string]json.RawMessage{{fields[0], fields[1]}, {fields[1], fields[0]}} {
 		for _, key := range slices.Sorted(maps.Keys(pair[0])) {

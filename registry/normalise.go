@@ -184,7 +184,7 @@ func storeLayer(dir string, write func(io.Writer) error) (imageLayer, error) {
 		return imageLayer{}, err
 	}
 	return imageLayer{
-		ociDescriptor: ociDescriptor{MediaType: schema.MediaTypeTar, Digest: digest, Size: counted.n}, diffID: digest,
+		MediaType: schema.MediaTypeTar, Digest: digest, Size: counted.n, diffID: digest,
 	}, nil
 }
 

@@ -24,8 +24,7 @@ func pushTextBlob(t *testing.T, client *registry.Client, repository, text string
 }
 
 func httpStatusFromError(err error) int {
-	var status *registry.StatusError
-	if errors.As(err, &status) {
+	if status, ok := errors.AsType[*registry.StatusError](err); ok {
 		return status.Status
 	}
 	return 0

@@ -222,8 +222,7 @@ func (s *scanner) skipSeparators(offset int) int {
 func (s *scanner) addSyntaxError(err error) {
 	offset := int(s.dec.InputOffset())
 	message := err.Error()
-	var syntactic *jsontext.SyntacticError
-	if errors.As(err, &syntactic) {
+	if syntactic, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
 		offset = int(syntactic.ByteOffset)
 		if syntactic.Err != nil {
 			message = syntactic.Err.Error()

@@ -96,8 +96,7 @@ func mustPackDir(t *testing.T, c *clone.Clone, dir string) []byte {
 }
 
 func reasonCode(err error) string {
-	var e *fault.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*fault.Error](err); ok {
 		return e.Reason
 	}
 	return ""

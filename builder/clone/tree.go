@@ -34,7 +34,7 @@ type treeNode struct {
 func (c *Clone) findTreeNode(name string) (treeNode, error) {
 	node := treeNode{repository: c.top, mode: filemode.Dir, hash: c.top.root.Hash}
 	fullPath := ""
-	for _, part := range strings.Split(path.Clean(name), "/") {
+	for part := range strings.SplitSeq(path.Clean(name), "/") {
 		if part == "." {
 			continue
 		}

@@ -21,7 +21,7 @@ func proposeProjectOf(t *testing.T, files, variables map[string]string) (*schema
 			t.Fatal(err)
 		}
 	}
-	o := project.Options{LaunchOptions: schema.LaunchOptions{Variables: variables}, Rules: Rules{}, Dir: dir}
+	o := project.Options{Variables: variables, Rules: Rules{}, Dir: dir}
 	if variables["PORT"] != "" {
 		o.Port = 3000 // takes precedence
 	}

@@ -68,7 +68,7 @@ func TestInspectorReadsNoLocalFile(t *testing.T) {
 
 func TestPastedEnvironmentMovesToTheConfig(t *testing.T) {
 	t.Parallel()
-	result := Inspector{}.Inspect(t.Context(), inspection.Request{LaunchOptions: schema.LaunchOptions{Name: "shop"}, Compose: `services:
+	result := Inspector{}.Inspect(t.Context(), inspection.Request{Name: "shop", Compose: `services:
   web:
     image: nginx:1
     ports: ["80:80"]

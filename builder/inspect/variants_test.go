@@ -94,7 +94,7 @@ func TestFileVariantsGiveTheSamePlanOrNameTheCause(t *testing.T) {
 func planOrRefusal(t *testing.T, dir string) string {
 	t.Helper()
 	variables, _, _ := composefile.ReadEnvFile(filepath.Join(dir, ".env"))
-	o := project.Options{LaunchOptions: schema.LaunchOptions{Variables: variables}, Rules: inspect.Rules{}, Dir: dir}
+	o := project.Options{Variables: variables, Rules: inspect.Rules{}, Dir: dir}
 	p, err := project.ProposeDirectory(t.Context(), o, "shop")
 	if refusal, ok := errors.AsType[*schema.LaunchError](err); ok {
 		return fmt.Sprint("refused: ", err, refusal.Hints)

@@ -227,8 +227,7 @@ func startLineNumber(at []parser.Range) int {
 // dockerfileError converts err to a [fault.Error] that names the Dockerfile line. If err is already a
 // fault.Error, it is returned unchanged.
 func dockerfileError(at []parser.Range, err error) error {
-	var known *fault.Error
-	if errors.As(err, &known) {
+	if _, ok := errors.AsType[*fault.Error](err); ok {
 		return err
 	}
 	if located, ok := errors.AsType[*parser.LocationError](err); ok && len(located.Locations) > 0 {

@@ -276,8 +276,7 @@ func (c *Container) runSteps(ctx context.Context, job Compilation, at compile.Pl
 		if in != nil {
 			in.Close()
 		}
-		var exit *engine.ExitError
-		if errors.As(err, &exit) {
+		if exit, ok := errors.AsType[*engine.ExitError](err); ok {
 			err = &exitError{program: s.Args[0], status: exit.Status, summary: output.summary}
 		}
 		if err != nil {

@@ -166,8 +166,7 @@ func (h Host) prepareBuildDirectories(source []archive.Entry, at compile.Place) 
 // wrapStepError adds the compile step's description to an error, and classifies a non-zero exit status as
 // [compile.ReasonCompile]. Archive and context errors are returned unchanged.
 func wrapStepError(s compile.Step, err error) error {
-	var exit *exitError
-	if errors.As(err, &exit) {
+	if _, ok := errors.AsType[*exitError](err); ok {
 		return fault.Failed(compile.ReasonCompile, "see the output of "+s.Args[0]+" in the build log", "%s: %w", s.What, err)
 	}
 	var refused *archive.Refused

@@ -79,8 +79,7 @@ func (p process) run(ctx context.Context, log func(string)) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return &exitError{program: p.args[0], status: exitStatus(exit), summary: output.summary}
 	}
 	return err

@@ -11,7 +11,7 @@ import (
 )
 
 func restoreCommand() *cobra.Command {
-	r := &genesis.Restorer{Installer: genesis.Installer{Out: os.Stdout, Marks: true}}
+	r := &genesis.Restorer{Out: os.Stdout, Marks: true}
 	var keyFiles []string
 	var newKeys newKeysFlags
 	cmd := &cobra.Command{

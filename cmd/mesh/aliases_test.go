@@ -165,7 +165,7 @@ func TestListsSelectAModule(t *testing.T) {
 		respond(api.RouteList, api.RouteListOut{
 			Routes:      []api.Route{{Module: "shop"}, {Module: "blog"}},
 			SharedHosts: []api.SharedHost{{Modules: []string{"blog", "wiki"}}},
-			Passwords:   []api.RoutePassword{{RouteSelector: api.RouteSelector{Target: "blog"}}},
+			Passwords:   []api.RoutePassword{{Target: "blog"}},
 		}),
 		respond(api.DatabaseList, api.DatabaseListOut{
 			Databases:  []api.Database{{Module: "shop", Users: []string{"worker@n1"}}, {Module: "blog"}},

@@ -131,7 +131,7 @@ func TestBackupListPointsToTheBackupsOfModules(t *testing.T) {
 func TestRestoreOfAPointReadsNoTargetAndPrintsTheUndo(t *testing.T) {
 	t.Parallel()
 	parts := []api.BackupPart{{Kind: api.PartVolume, Name: "files", Node: "n1", Live: api.LiveNoSpace}}
-	point := api.RestorePoint{DataBackup: api.DataBackup{ID: "first", Parts: parts}, Reason: "before the restore of old"}
+	point := api.RestorePoint{ID: "first", Parts: parts, Reason: "before the restore of old"}
 	run := api.BackupRun{Module: "shop", Kind: api.RunRestore, Backup: "first", State: api.RunFailed, DataInPlace: true, RestorePoint: "second"}
 	o := scriptedController(t, respond(api.BackupList, api.DataBackups{Points: []api.RestorePoint{point}}), respond(api.BackupRestore, run))
 	o.run("backup", "ls", "shop").wantExit(exitDone).wantStdout("may be inconsistent", "restore point before the restore of old")
@@ -140,7 +140,7 @@ func TestRestoreOfAPointReadsNoTargetAndPrintsTheUndo(t *testing.T) {
 
 func TestBackupListShowsPointsOfIgnoredFilesOnRequest(t *testing.T) {
 	t.Parallel()
-	points := []api.RestorePoint{{DataBackup: api.DataBackup{ID: "uploads"}}, {DataBackup: api.DataBackup{ID: "npmlog"}, Ignored: true}}
+	points := []api.RestorePoint{{ID: "uploads"}, {ID: "npmlog", Ignored: true}}
 	o := scriptedController(t, respond(api.BackupList, api.DataBackups{Points: points}))
 	listed := o.run("backup", "ls", "shop").wantExit(exitDone).wantStdout("uploads", "ignored files: 1; --all lists them").stdout
 	if strings.Contains(listed, "npmlog") {

@@ -27,7 +27,7 @@ func TestCompletion(t *testing.T) {
 	t.Parallel()
 	o := scriptedController(t,
 		respond(api.ModuleOverview, api.ModuleOverviewOut{Total: 2, Modules: []api.ModuleSummary{{Module: "web"}, {Module: "db"}}}),
-		respond(api.NodeOverview, api.NodeOverviewOut{Nodes: []api.NodeSummary{{Node: api.Node{Name: "n1"}}, {Node: api.Node{Name: "n2"}}}}),
+		respond(api.NodeOverview, api.NodeOverviewOut{Nodes: []api.NodeSummary{{Name: "n1"}, {Name: "n2"}}}),
 		respond(api.ResourceRunning, api.ResourceRunningOut{Nodes: []api.NodeResources{
 			{Resources: []api.RunningResource{{ID: "web/server"}, {ID: "web/worker"}}}, {Resources: []api.RunningResource{{ID: "web/server"}}},
 		}}),

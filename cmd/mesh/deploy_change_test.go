@@ -34,7 +34,7 @@ func (m *buildingMesh) failDeploy(t *testing.T, command string) string {
 }
 
 func changeOfVersion(value string) api.DeployIn {
-	config := api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: "shop"}, Set: map[string]string{"VERSION": value}, Plain: true}
+	config := api.ConfigChangeIn{Module: "shop", Set: map[string]string{"VERSION": value}, Plain: true}
 	return api.DeployIn{Module: "shop", Build: api.DeployedBuild, Change: &api.DeployChange{Config: &config}}
 }
 

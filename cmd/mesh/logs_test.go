@@ -68,7 +68,7 @@ func TestLongLogsReadAndFollow(t *testing.T) {
 	c.runUntil(func(r result) bool { return r.hasLine("n2 app/web | started") }, "logs", "app/web", "--timeout", "3s").
 		wantExit(exitTimeout).wantStderr("timed out waiting for n1")
 	// n1 has no archive. It must still get the pattern, which a released host refuses as an unknown field.
-	search := reconciletest.Do(c.Mesh, api.ResourceLogs, api.ResourceLogsIn{Target: api.Target{Module: "app", Node: "n1"}, Grep: "x"})
+	search := reconciletest.Do(c.Mesh, api.ResourceLogs, api.ResourceLogsIn{Module: "app", Node: "n1", Grep: "x"})
 	var sent command.LogsIn
 	err := c.Pool.QueryRow(t.Context(), `SELECT payload FROM mesh.commands WHERE id = $1`, search.Commands[0].ID).Scan(&sent)
 	if err != nil || sent.Grep != "x" || sent.Archive != nil {

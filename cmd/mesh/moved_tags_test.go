@@ -111,8 +111,8 @@ func (f *tagsFixture) newImage(level string) v1.Image {
 // push points a tag of the external registry at an index of two platforms, and returns its digest.
 func (f *tagsFixture) push(tag, level string) string {
 	index := mutate.AppendManifests(empty.Index,
-		mutate.IndexAddendum{Add: f.newImage(level), Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: runtime.GOARCH}}},
-		mutate.IndexAddendum{Add: f.busybox, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: "s390x"}}})
+		mutate.IndexAddendum{Add: f.newImage(level), Platform: &v1.Platform{OS: "linux", Architecture: runtime.GOARCH}},
+		mutate.IndexAddendum{Add: f.busybox, Platform: &v1.Platform{OS: "linux", Architecture: "s390x"}})
 	reference, err := name.NewTag(f.host + "/" + tag)
 	f.must(err)
 	f.must(remote.WriteIndex(reference, index))

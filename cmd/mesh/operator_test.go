@@ -135,7 +135,7 @@ func TestGrantAndRevokeSeveralScopes(t *testing.T) {
 	for _, scope := range []string{"module/s*", "module/site,cache", "module/site,", "module/Site", "label/zone=*", "environment/a,b"} {
 		run("operator grant qa deployer --on " + scope).wantExit(exitUsage).wantStderr("invalid scope")
 	}
-	_, err := api.OperatorGrant.Do(t.Context(), m, api.OperatorGrantIn{Name: "qa", Grant: api.Grant{Role: "viewer", Scope: "label/a=1,label/b=2"}})
+	_, err := api.OperatorGrant.Do(t.Context(), m, api.OperatorGrantIn{Name: "qa", Role: "viewer", Scope: "label/a=1,label/b=2"})
 	if !api.HasCode(err, api.CodeInvalidInput) {
 		t.Errorf("grant of a list through the API = %v, want INVALID_INPUT", err)
 	}

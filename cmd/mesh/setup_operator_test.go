@@ -15,7 +15,7 @@ import (
 func TestSetupGivesEachWorkstationItsOwnOperator(t *testing.T) {
 	m := newMesh(t)
 	setUp := func(store contexts.Store, file apiclient.ContextFile) (operator string) {
-		s := &machines.ServerSetup{App: &cli.App{Stderr: io.Discard}, Name: "lab", Server: &server.Server{State: server.State{Operator: m.file}}, Client: apiclient.New(file)}
+		s := &machines.ServerSetup{App: &cli.App{Stderr: io.Discard}, Name: "lab", Server: &server.Server{Operator: m.file}, Client: apiclient.New(file)}
 		if err := s.SaveOwnContext(t.Context(), store, &file); err != nil {
 			t.Fatal(err)
 		}

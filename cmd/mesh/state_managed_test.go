@@ -198,7 +198,7 @@ func TestExportHasEmptyListsAndNamesOfSecrets(t *testing.T) {
 	m.applyDocument(empty, "--dry-run", "--prune", "--exit-code").wantExit(exitBehind).wantStdout("- quota")
 
 	reconciletest.Do(m.Mesh, api.RegistryTrust, api.RegistryTrustIn{Prefix: "images.example", Key: newPublicKey(t)})
-	reconciletest.Do(m.Mesh, api.RouteProtect, api.RouteProtectIn{RouteSelector: api.RouteSelector{Target: "shop"}, User: "team", Password: secretValue})
+	reconciletest.Do(m.Mesh, api.RouteProtect, api.RouteProtectIn{Target: "shop", User: "team", Password: secretValue})
 	m.mustRun("role put auditor mesh:audit:read", "webhook add "+newReceiverURL(t), "config set shop KEY="+secretValue)
 	exported := m.wantRoundTrip("PUBLIC KEY", "auditor", `"format": "standard"`, `"secret": ["KEY"]`, `"user": "team"`)
 	if strings.Contains(exported, secretValue) {

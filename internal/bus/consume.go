@@ -217,8 +217,7 @@ func (c *Conn) ackOrReject(d amqp.Delivery, err error) (requeue bool, _ error) {
 		return false, d.Ack(false)
 	}
 	requeue = true
-	var v *handlerError
-	if errors.As(err, &v) {
+	if v, ok := errors.AsType[*handlerError](err); ok {
 		requeue = v.requeue
 	}
 	c.log.Warn("message handler failed", "key", d.RoutingKey, "message", d.MessageId, "correlation", d.CorrelationId,

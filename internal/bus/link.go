@@ -350,8 +350,7 @@ func isMissing(err *amqp.Error) bool {
 // isPermanent reports whether the request itself caused err, so that retrying on a new connection would not
 // help.
 func isPermanent(err error) bool {
-	var amqpErr *amqp.Error
-	if errors.As(err, &amqpErr) {
+	if amqpErr, ok := errors.AsType[*amqp.Error](err); ok {
 		switch amqpErr.Code {
 		case amqp.AccessRefused, amqp.ResourceLocked, amqp.PreconditionFailed, amqp.ContentTooLarge:
 			return true

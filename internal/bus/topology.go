@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -254,9 +255,7 @@ func (t Topology) declareExchangesAndQueues(channel *amqp.Channel) error {
 	}
 	for _, q := range t.Queues {
 		args := amqp.Table{"x-queue-type": "quorum"}
-		for key, value := range q.Args {
-			args[key] = value
-		}
+		maps.Copy(args, q.Args)
 		if _, err := channel.QueueDeclare(q.Name, true, false, false, false, args); err != nil {
 			return fmt.Errorf("declare queue %s: %w", q.Name, err)
 		}

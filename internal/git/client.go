@@ -153,8 +153,7 @@ func (c *Client) lsRemote(ctx context.Context, address, ref string, credential *
 
 func parseURL(address string) (giturl.URL, error) {
 	u, err := giturl.Parse(address)
-	var urlErr *giturl.Error
-	if errors.As(err, &urlErr) {
+	if urlErr, ok := errors.AsType[*giturl.Error](err); ok {
 		return u, &Error{Reason: Invalid, Message: sanitizeMessage(urlErr.Address + ": " + urlErr.Problem), Remedy: urlErr.Remedy}
 	}
 	return u, err

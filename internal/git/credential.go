@@ -70,8 +70,7 @@ func sshConfig(userFromURL string, c *Credential) (*ssh.ClientConfig, error) {
 
 func parseSSHPrivateKey(c *Credential) (ssh.Signer, error) {
 	signer, err := ssh.ParsePrivateKey([]byte(c.PrivateKey))
-	var locked *ssh.PassphraseMissingError
-	if errors.As(err, &locked) {
+	if _, ok := errors.AsType[*ssh.PassphraseMissingError](err); ok {
 		if c.Password == "" {
 			return nil, Errorf(AuthenticationFailed, "the private key is encrypted and no passphrase was given")
 		}

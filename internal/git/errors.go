@@ -71,8 +71,7 @@ func (e *Error) Error() string { return string(e.Reason) + ": " + e.Message }
 
 // ReasonOf returns the reason of the [*Error] in err's chain, or "" if there is none.
 func ReasonOf(err error) Reason {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Reason
 	}
 	return ""
@@ -91,8 +90,7 @@ func Classify(ctx context.Context, address string, credential *Credential, err e
 	if err == nil {
 		return nil
 	}
-	var known *Error
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*Error](err); ok {
 		return known
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {

@@ -131,7 +131,7 @@ func resolveLocalRef(repository *filesystem.Storage, address, ref string) (resol
 	if name == plumbing.HEAD {
 		return resolveLocalCommit(repository, address, reference.Hash().String())
 	}
-	return resolvedRef{Head: Head{Ref: name.String(), Commit: peelTags(repository, reference.Hash()).String()}, want: reference.Hash()}, nil
+	return resolvedRef{Ref: name.String(), Commit: peelTags(repository, reference.Hash()).String(), want: reference.Hash()}, nil
 }
 
 // peelTags follows annotated tags to their final target.
@@ -152,10 +152,10 @@ func resolveLocalCommit(repository *filesystem.Storage, address, commit string) 
 	if err != nil {
 		return resolvedRef{}, err
 	}
-	best := resolvedRef{Head: Head{Commit: commit}}
+	best := resolvedRef{Commit: commit}
 	for name, tip := range tips {
 		if tip.String() == commit && (best.Ref == "" || compareRefNames(name, best.Ref) < 0) {
-			best = resolvedRef{Head: Head{Ref: name, Commit: commit}, want: tip}
+			best = resolvedRef{Ref: name, Commit: commit, want: tip}
 		}
 	}
 	if repository.HasEncodedObject(plumbing.NewHash(commit)) != nil {

@@ -67,7 +67,7 @@ func resolveAdvertisedRefToCommit(advertised *packp.AdvRefs, name string, tip pl
 	if peeled, ok := advertised.Peeled[name]; ok {
 		commit = peeled
 	}
-	return resolvedRef{Head: Head{Ref: name, Commit: commit.String()}, want: tip}
+	return resolvedRef{Ref: name, Commit: commit.String(), want: tip}
 }
 
 // findRefForCommit returns a ref that points to commit. If there are several, [compareRefNames] decides.
@@ -79,7 +79,7 @@ func findRefForCommit(advertised *packp.AdvRefs, commit string) resolvedRef {
 		}
 	}
 	if len(names) == 0 {
-		return resolvedRef{Head: Head{Commit: commit}}
+		return resolvedRef{Commit: commit}
 	}
 	name := slices.MinFunc(names, compareRefNames)
 	return resolveAdvertisedRefToCommit(advertised, name, advertised.References[name])

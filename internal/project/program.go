@@ -35,7 +35,7 @@ func proposeProject(ctx context.Context, draft *scaffold.Draft, o Options) (_ *p
 			fmt.Sprintf("mesh launch %q --app %q", root, member),
 		}}
 	}
-	p := &proposal{Proposal: schema.Proposal{Found: describeDraft(draft), Notes: draft.Notes, Decisions: draft.Decisions, Files: map[string][]byte{}}}
+	p := &proposal{Found: describeDraft(draft), Notes: draft.Notes, Decisions: draft.Decisions, Files: map[string][]byte{}}
 	p.databases = draft.Databases
 	p.expected = slices.DeleteFunc(draft.Required, func(name string) bool { _, given := o.Variables[name]; return given })
 	for _, provision := range draft.Suggested {

@@ -162,7 +162,7 @@ func readModuleProposal(ctx context.Context, o Options) (*proposal, error) {
 			return nil, &schema.LaunchError{Message: checked.Error, Hints: checked.Hints}
 		}
 	}
-	return &proposal{Proposal: schema.Proposal{Found: ModuleFile, Module: module, Config: maps.Clone(o.Variables)}, text: text}, nil
+	return &proposal{Found: ModuleFile, Module: module, Config: maps.Clone(o.Variables), text: text}, nil
 }
 
 func generateProposal(ctx context.Context, o Options, defaultName string) (p *proposal, err error) {

@@ -82,16 +82,13 @@ func LoginRefused(err error) bool {
 // succeed. It includes a refused login, because a process with a changed password is about to be replaced. A caller
 // that is starting up should stop for [LoginRefused].
 func Unreachable(err error) bool {
-	var connect *pgconn.ConnectError
-	if errors.As(err, &connect) {
-		var pg *pgconn.PgError
-		if errors.As(err, &pg) {
+	if _, ok := errors.AsType[*pgconn.ConnectError](err); ok {
+		if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
 			return pg.Code[:2] == "57" || pg.Code[:2] == "53" || pg.Code[:2] == "08" || LoginRefused(err)
 		}
 		return true
 	}
-	var pg *pgconn.PgError
-	if errors.As(err, &pg) {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return pg.Code[:2] == "57" || pg.Code[:2] == "08"
 	}
 	return pgconn.SafeToRetry(err) || isConnectionLost(err)

@@ -98,7 +98,7 @@ func (p *Probe) Close() { p.visitor.CloseIdleConnections() }
 func (p *Probe) recordIngresses(ingresses []api.Ingress) {
 	p.Ingresses = ingresses
 	for _, ingress := range ingresses {
-		for _, address := range strings.Fields(ingress.PublicAddress + " " + ingress.Address) {
+		for address := range strings.FieldsSeq(ingress.PublicAddress + " " + ingress.Address) {
 			if ingress.Current && !slices.Contains(p.confirmed, address) {
 				p.confirmed = append(p.confirmed, address)
 			}

@@ -149,7 +149,7 @@ func (c *Capacity) Admit(ctx context.Context, tx pgx.Tx, module, node string, ad
 	if err != nil {
 		return err
 	}
-	r := reservation{Reservation: api.Reservation{Module: module}, starts: c.ext.Clock.Now()}
+	r := reservation{Module: module, starts: c.ext.Clock.Now()}
 	request := r.placementRequest(needs, nil)
 	request.Node = node
 	if admission != nil {

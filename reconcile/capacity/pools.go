@@ -130,7 +130,7 @@ func listPoolsForAuthorization(ctx context.Context, _ *extension.Context, tx pgx
 }
 
 func (p pool) toAuthorizationResource() extension.Projected {
-	return extension.Projected{Resource: extension.Resource{Type: "pool", ID: p.Name}, Tenant: p.Tenant, Labels: p.Where}
+	return extension.Projected{Type: "pool", ID: p.Name, Tenant: p.Tenant, Labels: p.Where}
 }
 
 func checkPool(in api.Pool) error {

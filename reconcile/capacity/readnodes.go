@@ -227,7 +227,7 @@ func (r *nodeReader) addAssignedModules(ctx context.Context, tx pgx.Tx) error {
 			n.Assumed = append(n.Assumed, placement.Assumption{By: m.module, Amounts: needs.assumedUnless(*m.wanted)})
 		}
 		for _, claim := range append([]string{""}, needs.claims...) { // the extra "" claim marks the node as in use, so that it cannot be reserved whole
-			n.Claims = append(n.Claims, placement.Claim{Name: claim, Held: placement.Held{By: m.module}})
+			n.Claims = append(n.Claims, placement.Claim{Name: claim, By: m.module})
 		}
 	}
 	return nil

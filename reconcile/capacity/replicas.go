@@ -81,7 +81,7 @@ WHERE r.module = $1 AND r.replica AND r.pool = $2 AND r.ended_at IS NULL ORDER B
 // newReplica returns the reservation for a new replica. It copies the requirements and settings of the first
 // existing replica, if any, and then overrides them with the values in spec.
 func newReplica(existing []reservation, spec replicaSpec) reservation {
-	r := reservation{Reservation: api.Reservation{Module: spec.Module}, replica: true, predictable: spec.predictable}
+	r := reservation{Module: spec.Module, replica: true, predictable: spec.predictable}
 	if len(existing) > 0 {
 		r.Wanted, r.assignment = existing[0].Wanted, existing[0].assignment
 		r.heal = existing[0].heal && !spec.replace
@@ -397,7 +397,7 @@ func (in replicaSpec) applyToAssignment(a api.Assignment) api.Assignment {
 func (c *Capacity) updateReplica(ctx context.Context, m *extension.MethodContext, r *reservation, wanted api.Wanted, in replicaSpec) error {
 	assignment, starts := in.applyToAssignment(r.assignment), r.starts
 	if now := m.Clock.Now(); starts.After(now) || (r.State != api.ReservationBound && wanted.From.After(now)) { // not started yet, so the start time can change
-		next := reservation{Reservation: api.Reservation{Wanted: wanted}}
+		next := reservation{Wanted: wanted}
 		next.setStartTime(now)
 		starts = next.starts
 	}

@@ -133,7 +133,7 @@ WHERE $1 IN ('', r.module) AND $2 IN ('', r.tenant) AND $3 IN ('', r.pool) AND $
 func (c *Capacity) admitAndCreateReservation(
 	ctx context.Context, ext *extension.Context, tx pgx.Tx, in api.ReservationIn, admission *placement.Admission, by string,
 ) (api.Reservation, error) {
-	r := reservation{Reservation: api.Reservation{Module: in.Module, Wanted: in.Wanted, By: by}}
+	r := reservation{Module: in.Module, Wanted: in.Wanted, By: by}
 	if r.Module != "" {
 		if err := inventory.LockAssignments(ctx, tx); err != nil { // lock order: assignments, quota, nodes
 			return r.Reservation, err

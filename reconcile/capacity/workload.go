@@ -17,7 +17,7 @@ type Workload struct {
 
 // AdmitWorkload lets the scheduler's plugins reject a workload, whether or not its capacity is already reserved.
 func (c *Capacity) AdmitWorkload(ctx context.Context, tx pgx.Tx, workload Workload, wanted api.Wanted, admission placement.Admission) error {
-	r := reservation{Reservation: api.Reservation{Wanted: wanted}, workload: &workload}
+	r := reservation{Wanted: wanted, workload: &workload}
 	r.setStartTime(c.ext.Clock.Now())
 	return c.admitReservation(ctx, tx, &r, &admission)
 }
@@ -27,7 +27,7 @@ func (c *Capacity) ReserveWorkload(ctx context.Context, tx pgx.Tx, workload Work
 	if err := validateRequirements(wanted); err != nil {
 		return api.Reservation{}, &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}
 	}
-	r := reservation{Reservation: api.Reservation{Wanted: wanted, By: by}, workload: &workload}
+	r := reservation{Wanted: wanted, By: by, workload: &workload}
 	err := c.createReservation(ctx, c.ext, tx, &r)
 	return r.Reservation, err
 }

@@ -58,8 +58,7 @@ func Refuse(reason, format string, args ...any) error {
 
 // ReasonOf returns the reason code of the [*Refusal] in err's chain, or [Failed] if there is none.
 func ReasonOf(err error) string {
-	var refusal *Refusal
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*Refusal](err); ok {
 		return refusal.Reason
 	}
 	return Failed

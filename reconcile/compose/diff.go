@@ -51,8 +51,8 @@ func Diff(oldDecl, newDecl *schema.Declaration) []api.Change {
 	if oldDecl == nil {
 		return append(changes, diffNonResourceSections(Empty(newDecl.Node), *newDecl)...)
 	}
-	for i := len(oldDecl.Resources) - 1; i >= 0; i-- {
-		if resource := oldDecl.Resources[i]; !wanted[resource.ID] {
+	for _, resource := range slices.Backward(oldDecl.Resources) {
+		if !wanted[resource.ID] {
 			changes = append(changes, api.Change{
 				Resource: resource.ID, Type: resource.Type, Action: actionRemove, Detail: describeRemoval(resource), Interrupts: isContainerOrService(resource),
 			})

@@ -49,7 +49,7 @@ func TestOlderHostGetsNoConditionOrResponseTimeout(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*Mesh){
 		"condition": func(m *Mesh) {
-			m.Protections.Entries = []protection.Entry{{RouteSelector: api.RouteSelector{Target: "a"}, ID: "from-office"}}
+			m.Protections.Entries = []protection.Entry{{Target: "a", ID: "from-office"}}
 		},
 		"timeout": func(m *Mesh) { m.Manifests["a"].Document.Resources[0].Routes[0].ResponseTimeout = 900 },
 	} {

@@ -34,7 +34,7 @@ func addPendingChanges(ctx context.Context, q inventory.Queryer, all []nodeStatu
 	}
 	for _, f := range all { // the manifests suffice to compare volumes
 		in.composed[f.Name] = &composedState{declaration: schema.Declaration{Modules: f.Composed}}
-		in.last[f.Name] = Pushed{State: splice.State{Declaration: schema.Declaration{Node: f.Name, Modules: f.PushedModules}}, Report: f.report}
+		in.last[f.Name] = Pushed{Node: f.Name, Modules: f.PushedModules, Report: f.report}
 	}
 	if in.leftVolumes, err = in.findLeftVolumes(ctx, q); err != nil {
 		return err

@@ -14,7 +14,7 @@ func TestPlanWarnsAboutEmptyStorage(t *testing.T) {
 		return []schema.Resource{{ID: id, Type: schema.TypeContainer, Mounts: mounts}}
 	}
 	volume := func(node, module, name, resource string) []api.Volume {
-		return []api.Volume{{Node: node, Volume: schema.Volume{Module: module, Name: name, Resource: resource, Target: "/data"}}}
+		return []api.Volume{{Node: node, Module: module, Name: name, Resource: resource, Target: "/data"}}
 	}
 	data, host := schema.Mount{Volume: "data", Target: "/data"}, schema.Mount{Source: "/srv", Target: "/data"}
 	for name, test := range map[string]struct {

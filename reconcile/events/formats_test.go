@@ -24,7 +24,7 @@ func FuzzCommitMessageStaysText(f *testing.F) {
 	} {
 		f.Add(seed)
 	}
-	s := &sender{receiver: receiver{Options: webhookOptions{From: "mesh@example.org", To: []string{"ops@example.org"}}}}
+	s := &sender{Options: webhookOptions{From: "mesh@example.org", To: []string{"ops@example.org"}}}
 	f.Fuzz(func(t *testing.T, input string) {
 		data, _ := json.Marshal(map[string]string{"commitSubject": "x" + input, "author": input, "message": input, "kind": input, "by": input})
 		for _, kind := range []string{"build.failed", "release.failed", input} {

@@ -98,8 +98,7 @@ func (h *Host) serveAPICall(w http.ResponseWriter, r *http.Request, auth Authent
 		limit = maxBody
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
-	var tooLarge *http.MaxBytesError
-	if errors.As(err, &tooLarge) {
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		writeErrorResponse(w, http.StatusRequestEntityTooLarge, &api.Error{
 			Code: api.CodeInvalidInput, Message: fmt.Sprintf("request body is larger than %d KiB", limit>>10),
 		})

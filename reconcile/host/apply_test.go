@@ -34,7 +34,7 @@ func TestConvergeCreatesAndRemovesEveryResourceType(t *testing.T) {
 	inContainer, inService := testenv.FreePort(t), testenv.FreePort(t)
 	resources := []schema.Resource{
 		{ID: "web/data", Type: schema.TypeDirectory, Path: "/var/lib/mesh/web", Mode: "0750"},
-		{ID: "web/config", Type: schema.TypeFile, Path: "/etc/mesh/web/text", Content: stringPtr("from a file"), After: []string{"web/data"}},
+		{ID: "web/config", Type: schema.TypeFile, Path: "/etc/mesh/web/text", Content: new("from a file"), After: []string{"web/data"}},
 		{ID: "web/site", Type: schema.TypeArchive, Path: "/srv/site", Source: source, Digest: digest},
 		{
 			ID: "web/server", Type: schema.TypeContainer, Image: n.image, Command: []string{"serve", ":80", "/config/text"},

@@ -122,7 +122,7 @@ func TestHostAppliesOnlyNewestDeclarationAfterDowntime(t *testing.T) {
 	n := newNode(t)
 	c := n.connectToBroker(testenv.Broker(t))
 	file := func(content string) schema.Resource {
-		return schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr(content)}
+		return schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new(content)}
 	}
 	c.push(n.nextDeclaration(file("one")))
 	stop := n.runHost()

@@ -41,7 +41,7 @@ func readCapacity(root, stateDir string) machineCapacity {
 		if strings.HasSuffix(group, ".service") {
 			group = path.Dir(group)
 		}
-		for _, controller := range strings.Split(fields[1], ",") {
+		for controller := range strings.SplitSeq(fields[1], ",") {
 			applyCgroupLimits(&c, root, path.Join("sys/fs/cgroup", controller), group)
 		}
 	}

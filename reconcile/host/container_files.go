@@ -129,7 +129,7 @@ func (s *containerFileStore) pruneContainerFiles(module string, containers []eng
 	for _, version := range versions {
 		name := filepath.Join(dir, version.Name())
 		if !slices.ContainsFunc(containers, func(c engine.Container) bool {
-			w := DesiredResource{Resource: schema.Resource{ID: c.Resource()}, Spec: c.Labels[engine.LabelSpec]}
+			w := DesiredResource{ID: c.Resource(), Spec: c.Labels[engine.LabelSpec]}
 			return subpath.Within(s.containerFileSourcePath(w, 0), name)
 		}) {
 			problems = append(problems, os.RemoveAll(name))

@@ -123,7 +123,7 @@ func TestFailedUpdateRollsBackTheModuleAndKeepsOthers(t *testing.T) {
 func TestFailureIsNotAttributedToNewerDeclaration(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	taken := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/srv/taken", Content: stringPtr("ours")}
+	taken := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/srv/taken", Content: new("ours")}
 	check(t, os.MkdirAll(n.localPath("/srv"), 0o755))
 	check(t, os.WriteFile(n.localPath("/srv/taken"), []byte("unmanaged"), 0o600))
 	first, next := encodeJSON(t, n.nextDeclaration(taken)), encodeJSON(t, n.nextDeclaration())
@@ -201,7 +201,7 @@ func TestUnmanagedObjectsAreReportedAndPreserved(t *testing.T) {
 	outcome, _ := n.apply(
 		n.appContainer("m/first", "run"),
 		n.appContainer("m/c", "run"),
-		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("ours")},
+		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("ours")},
 		schema.Resource{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest},
 	)
 	if outcome != host.OutcomeFailed {
@@ -296,7 +296,7 @@ func TestHealthCheckDoesNotWaitForChildProcesses(t *testing.T) {
 func TestFileDriftIsReportedAndRepairedOnPush(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")
-	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("a\nb\n")}
+	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("a\nb\n")}
 	n.mustApply(file)
 	check(t, os.WriteFile(n.localPath(file.Path), []byte("a\nc\n"), 0o644))
 	n.converge()

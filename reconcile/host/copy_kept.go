@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
@@ -42,7 +41,7 @@ func (t *fileTransfer) openKeptPath(ctx context.Context, v layer.Volume) (*os.Ro
 	}
 	t.undecided = !mounted && v.IsEmpty() && t.mayNameAFile()
 	if t.carried {
-		in := command.BackupIn{Module: t.module, Parts: []command.BackupPart{{BackupPart: api.BackupPart{Name: t.Volume}}}}
+		in := command.BackupIn{Module: t.module, Parts: []command.BackupPart{{Name: t.Volume}}}
 		if _, err := t.machine.written.refreshCarriedFiles(ctx, in); err != nil {
 			return nil, err
 		}

@@ -31,7 +31,7 @@ func listDirectory(t testing.TB, dir string) string {
 func TestArchiveOnFullDiskIsCleanedUpAndRetried(t *testing.T) {
 	t.Parallel()
 	files := map[string]string{}
-	for _, name := range strings.Split("abcdefghijklmnop", "") {
+	for name := range strings.SplitSeq("abcdefghijklmnop", "") {
 		files[name] = name
 	}
 	for name, c := range map[string]struct{ options, wantCause string }{
@@ -46,7 +46,7 @@ func TestArchiveOnFullDiskIsCleanedUpAndRetried(t *testing.T) {
 			source, digest := n.pushArchive(files)
 			outcome, cause := n.apply(
 				schema.Resource{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest},
-				schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("x")},
+				schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("x")},
 			)
 			if outcome != host.OutcomeFailed || !strings.HasPrefix(cause, "m/tree: ") || !strings.Contains(cause, c.wantCause) {
 				t.Errorf("outcome = %s (%s), want m/tree to fail with %q", outcome, cause, c.wantCause)
@@ -77,11 +77,11 @@ func TestUnwritableStateChangesNothing(t *testing.T) {
 	check(t, err)
 	n.openHost()
 	server := n.appContainer("m/c", "run")
-	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("one")}
+	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("one")}
 	n.mustApply(server, file)
 	before := n.inspectContainer("m/c")
 
-	file.Content = stringPtr("two")
+	file.Content = new("two")
 	next := encodeJSON(t, n.nextDeclaration(server, file))
 	filler := filepath.Join(n.layout.State, "filler")
 	if err := os.WriteFile(filler, make([]byte, 3<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
@@ -124,9 +124,9 @@ func TestReadOnlyPathFailsOnlyAffectedResources(t *testing.T) {
 	remount := testenv.Disk(t, n.localPath("/srv"), "size=2m")
 	remount(syscall.MS_RDONLY, "")
 	outcome, cause := n.apply(
-		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/srv/f", Content: stringPtr("x")},
+		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/srv/f", Content: new("x")},
 		schema.Resource{ID: "m/d", Type: schema.TypeDirectory, Path: "/srv/d/e"},
-		schema.Resource{ID: "n/f", Type: schema.TypeFile, Path: "/etc/mesh/n/f", Content: stringPtr("x")},
+		schema.Resource{ID: "n/f", Type: schema.TypeFile, Path: "/etc/mesh/n/f", Content: new("x")},
 	)
 	if outcome != host.OutcomeFailed || !strings.Contains(cause, "m/f: ") || !strings.Contains(cause, "read-only file system") {
 		t.Errorf("outcome = %s (%s), want m/f to fail with a read-only error", outcome, cause)
@@ -157,7 +157,7 @@ func TestTempFilesOfKilledHostAreRemoved(t *testing.T) {
 		t.Errorf("leftover files: %s", left)
 	}
 	n.mustApply(
-		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("whole")},
+		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("whole")},
 		schema.Resource{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest},
 	)
 	if got := listDirectory(t, n.localPath("/etc/mesh/m")); got != "f" {
@@ -175,7 +175,7 @@ func TestStagedArchiveIsRemovedWhenUndeclared(t *testing.T) {
 	check(t, os.WriteFile(n.localPath("/etc/taken"), []byte("unmanaged"), 0o600))
 	source, digest := n.pushArchive(map[string]string{"a": "a"})
 	n.apply(
-		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/taken", Content: stringPtr("ours")},
+		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/taken", Content: new("ours")},
 		schema.Resource{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest, After: []string{"m/f"}},
 	)
 	if got := listDirectory(t, n.localPath("/srv")); !strings.HasPrefix(got, ".tree.") || strings.Contains(got, " ") {

@@ -14,7 +14,7 @@ import (
 func TestEnvFileFormats(t *testing.T) {
 	t.Parallel()
 	env := func(format string, contents ...string) ([]string, error) {
-		w := DesiredResource{Resource: schema.Resource{EnvFileFormat: format, Env: map[string]string{"HOST": "front"}}}
+		w := DesiredResource{EnvFileFormat: format, Env: map[string]string{"HOST": "front"}}
 		for _, content := range contents {
 			name := filepath.Join(t.TempDir(), "env")
 			if err := os.WriteFile(name, []byte(content), 0o600); err != nil {

@@ -107,7 +107,7 @@ func countedSince(before, now control.Counts) errorrate.Sample {
 	if added.Unavailable < 0 || added.Errors < added.Unavailable || added.Requests < added.Errors {
 		added = now
 	}
-	return errorrate.Sample{Counts: errorrate.Counts{Requests: added.Requests, Errors: added.Errors}, Unavailable: added.Unavailable}
+	return errorrate.Sample{Requests: added.Requests, Errors: added.Errors, Unavailable: added.Unavailable}
 }
 
 // expectSwitch reads the old container's last counts before a new one replaces it, and starts to sample quickly.

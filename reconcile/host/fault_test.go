@@ -90,7 +90,7 @@ func (n *node) twoModuleVersions(secondCommand string) (one, two []schema.Resour
 			command = []string{secondCommand, "3"}
 		}
 		return []schema.Resource{
-			{ID: "m/config", Type: schema.TypeFile, Path: "/etc/mesh/m/version", Content: stringPtr(v)},
+			{ID: "m/config", Type: schema.TypeFile, Path: "/etc/mesh/m/version", Content: new(v)},
 			{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest},
 			{
 				ID: "m/web", Type: schema.TypeContainer, Image: n.image, Command: command, Env: map[string]string{"V": v},
@@ -106,7 +106,7 @@ func (n *node) twoModuleVersions(secondCommand string) (one, two []schema.Resour
 		}
 	}
 	one, two = version("1"), version("2")
-	one = append(one, schema.Resource{ID: "n/old", Type: schema.TypeFile, Path: "/etc/mesh/n/old", Content: stringPtr("old")})
+	one = append(one, schema.Resource{ID: "n/old", Type: schema.TypeFile, Path: "/etc/mesh/n/old", Content: new("old")})
 
 	n.web, n.service = fmt.Sprintf("http://127.0.0.1:%d/", web), fmt.Sprintf("http://127.0.0.1:%d/", service)
 	return one, two

@@ -27,7 +27,7 @@ func TestContainerFieldsTakeEffectOnEachEngine(t *testing.T) {
 		check(t, err)
 		t.Cleanup(func() { _ = cli.Close() })
 		port := testenv.FreePort(t)
-		config := schema.Resource{ID: "m/env", Type: schema.TypeFile, Path: "/etc/mesh/m/env", Content: stringPtr("# of the file\nFILE=1\nBOTH=file\n")}
+		config := schema.Resource{ID: "m/env", Type: schema.TypeFile, Path: "/etc/mesh/m/env", Content: new("# of the file\nFILE=1\nBOTH=file\n")}
 		all := schema.Resource{
 			ID: "m/c", Type: schema.TypeContainer, After: []string{"m/env"}, Image: n.image, Entrypoint: []string{"/app"}, Command: []string{"run", "word"},
 			Env: map[string]string{"BOTH": "env"}, EnvFiles: []string{"/etc/mesh/m/env"},
@@ -153,7 +153,7 @@ func TestDeclaredEnvFileRecreatesContainerOnlyOnChange(t *testing.T) {
 	n := newNode(t)
 	declare := func(value string) string {
 		n.mustApply(
-			schema.Resource{ID: "m/env", Type: schema.TypeFile, Path: "/etc/mesh/m/env", Content: stringPtr("VALUE=" + value + "\n")},
+			schema.Resource{ID: "m/env", Type: schema.TypeFile, Path: "/etc/mesh/m/env", Content: new("VALUE=" + value + "\n")},
 			schema.Resource{ID: "m/c", Type: schema.TypeContainer, After: []string{"m/env"}, Image: n.image, Command: []string{"run"},
 				EnvFiles: []string{"/etc/mesh/m/env"}},
 		)

@@ -62,7 +62,7 @@ func (n *nodeState) wantedResources() []schema.Resource {
 // port that isForeign, because its container has not bound it.
 func containerDestinations(resources []schema.Resource, isForeign func(netfilter.Destination) bool) (all []netfilter.Destination) {
 	add := func(address netip.Addr, protocol string, port int) {
-		d := netfilter.Destination{Address: address, Port: firewall.Port{Protocol: protocol, Number: port}}
+		d := netfilter.Destination{Address: address, Protocol: protocol, Number: port}
 		if !address.IsLoopback() && !address.Is6() && port > 0 && !slices.Contains(all, d) {
 			all = append(all, d)
 		}

@@ -9,7 +9,7 @@ import (
 
 func TestStartupWindowCountsOnlyAProviderThatStarts(t *testing.T) {
 	resources := []DesiredResource{
-		{Resource: schema.Resource{ID: "db/server", Health: &schema.Health{Window: 180}}}, {Resource: schema.Resource{ID: "db/grant"}},
+		{ID: "db/server", Health: &schema.Health{Window: 180}}, {ID: "db/grant"},
 	}
 	for id, want := range map[string]time.Duration{"db/server": 3 * time.Minute, "db/grant": 0, "db/removed": 0} {
 		if got := startupWindow(resources, []Step{{ID: id}}); got != want {

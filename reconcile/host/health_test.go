@@ -112,7 +112,7 @@ func startStrictApp(t *testing.T) func(ctx context.Context, host, path string) e
 	port := server.Listener.Addr().(*net.TCPAddr).Port
 	return func(ctx context.Context, host, path string) error {
 		routes := []schema.Route{{Host: "www.shop.test", Redirect: "https://shop.test"}, {Host: host, Port: port}}
-		return newProber(nil).probePath(ctx, &healthCheck{Health: schema.Health{Path: path, Port: port}, routes: routes}, "127.0.0.1")
+		return newProber(nil).probePath(ctx, &healthCheck{Path: path, Port: port, routes: routes}, "127.0.0.1")
 	}
 }
 

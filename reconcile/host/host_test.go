@@ -257,8 +257,6 @@ func (n *node) sealSecret(module, secret, value string) *schema.Sealed {
 	return &sealed
 }
 
-func stringPtr(s string) *string { return &s }
-
 // nextDeclaration returns a signed declaration of the resources with the next generation number.
 func (n *node) nextDeclaration(resources ...schema.Resource) schema.Declaration {
 	n.t.Helper()

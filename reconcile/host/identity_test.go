@@ -16,7 +16,7 @@ func TestAcceptChecksGenerationEpochAndSignature(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")
 	file := func(content string) schema.Resource {
-		return schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr(content)}
+		return schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new(content)}
 	}
 	first, second := n.nextDeclaration(file("one")), n.nextDeclaration(file("two"))
 	check(t, n.host.Accept("d", encodeJSON(t, second)))
@@ -34,7 +34,7 @@ func TestAcceptChecksGenerationEpochAndSignature(t *testing.T) {
 	n.signDeclaration(&foreign)
 	n.assertRefused(encodeJSON(t, foreign), "another")
 	forged := n.nextDeclaration(file("forged"))
-	forged.Resources[0].Content = stringPtr("really forged")
+	forged.Resources[0].Content = new("really forged")
 	n.assertRefused(encodeJSON(t, forged), "signed")
 	epoch := n.nextDeclaration(file("new epoch"))
 	epoch.Epoch, epoch.Generation = 2, 1

@@ -101,7 +101,7 @@ func controllerServers(resources []schema.Resource, node netip.Addr) (servers []
 }
 
 func destinationOf(s firewall.Server) netfilter.Destination {
-	return netfilter.Destination{Address: s.Address, Port: firewall.Port{Protocol: "tcp", Number: int(s.Port)}}
+	return netfilter.Destination{Address: s.Address, Protocol: "tcp", Number: int(s.Port)}
 }
 
 func (l Layout) nodesChain() netfilter.Chain { return netfilter.ChainOf(l.State + " nodes") }

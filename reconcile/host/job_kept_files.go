@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/shortlist"
-	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
@@ -83,7 +82,7 @@ func (wf *writtenFiles) exposeNewDatabases(ctx context.Context, module, volume s
 	if !lacks {
 		return nil
 	}
-	parts := []command.BackupPart{{BackupPart: api.BackupPart{Name: volume}}}
+	parts := []command.BackupPart{{Name: volume}}
 	_, err = wf.refreshCarriedFiles(ctx, command.BackupIn{Module: module, Parts: parts, PauseSeconds: jobCopyPauseSeconds})
 	return err
 }

@@ -62,7 +62,7 @@ func (j *jobRun) complete(ctx context.Context) {
 	}
 	if j.retry(ctx, report) && j.retry(ctx, func() error { return j.cleanUp(ctx) }) {
 		j.note(func(r *jobRecord) {
-			*r = jobRecord{StartJobIn: command.StartJobIn{Run: r.Run, StartBy: r.StartBy}, Reported: true}
+			*r = jobRecord{Run: r.Run, StartBy: r.StartBy, Reported: true}
 		})
 	}
 }

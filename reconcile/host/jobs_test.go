@@ -91,7 +91,7 @@ func TestJobSeesItsOwnReleaseOfFilesAndSecretsOnEachEngine(t *testing.T) {
 				{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest},
 			}
 			in.Job.Mounts = []schema.Mount{{Source: "/etc/mesh/m", Target: "/config", ReadOnly: true}, {Source: "/srv/tree", Target: "/tree"}}
-			in.Job.Files = []schema.ContainerFile{{Target: "/key", Content: stringPtr("${secret.key}")}}
+			in.Job.Files = []schema.ContainerFile{{Target: "/key", Content: new("${secret.key}")}}
 			in.Job.Secrets = map[string]schema.Sealed{"secret.key": *n.sealSecret("m", "key", "canary-key")}
 			return in
 		}

@@ -65,7 +65,7 @@ func (c soakWorkload) resourcesForVersion(v int, works bool) []schema.Resource {
 		words = []string{"exit", "3"}
 	}
 	all := []schema.Resource{
-		{ID: "m/f", Type: schema.TypeFile, Path: fmt.Sprintf("/etc/mesh/m/f%d", v%2), Content: stringPtr(fmt.Sprint(v))},
+		{ID: "m/f", Type: schema.TypeFile, Path: fmt.Sprintf("/etc/mesh/m/f%d", v%2), Content: new(fmt.Sprint(v))},
 		{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: c.sources[v][0], Digest: c.sources[v][1]},
 		{ID: "m/c", Type: schema.TypeContainer, Image: c.n.image, Command: words, Networks: []string{fmt.Sprint("net", v)}, StopTimeout: 1},
 		{ID: "m/s", Type: schema.TypeService, Exec: "/srv/tree/app", Args: words, After: []string{"m/tree"}, StopTimeout: 1},

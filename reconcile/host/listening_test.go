@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/mesh-control/mesh/schema"
 )
 
 func TestExplainListening(t *testing.T) {
@@ -42,7 +40,7 @@ func TestFailedCheckWithoutARouteNamesTheListeningPorts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	check := &healthCheck{Health: schema.Health{Path: "/", Port: 1}}
+	check := &healthCheck{Path: "/", Port: 1}
 	err = notHealthyError(runState{networkPID: os.Getpid()}, time.Second, errors.New("connection refused"), check)
 	if want := "it listens on port"; !strings.Contains(err.Error(), want) {
 		t.Errorf("error = %q, want it to contain %q", err, want)

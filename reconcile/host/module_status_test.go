@@ -109,7 +109,7 @@ func TestModuleOutcomeDoesNotWaitForOtherModules(t *testing.T) {
 func TestRepairsAreReported(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("text")}
+	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("text")}
 	n.mustApply(n.appContainer("m/c", "run"), file)
 	check(t, n.engine.Stop(t.Context(), n.inspectContainer("m/c").ID))
 	check(t, os.Remove(n.localPath(file.Path)))

@@ -73,7 +73,7 @@ func TestImageHealthcheckGatesOnlyNewContainersOnEachEngine(t *testing.T) {
 		// update of its module.
 		c.Health = &schema.Health{Window: 1}
 		check(t, n.engine.Stop(t.Context(), n.inspectContainer("m/c").ID))
-		n.mustApply(c, schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("new")})
+		n.mustApply(c, schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("new")})
 		assertEqual(t, "phase with the check enabled", n.resourceStatus("m/c").Phase, host.PhaseFailing)
 	})
 }

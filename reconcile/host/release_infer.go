@@ -66,7 +66,7 @@ func (mp *modulePlanner) inferResourceDefinition(p *modulePlan, id string, candi
 	if !item.Made || item.Spec == "" || item.Unproven {
 		return DesiredResource{}, false
 	}
-	w := DesiredResource{Resource: schema.Resource{ID: id, Type: item.Type}, Spec: item.Spec, Trigger: item.Trigger}
+	w := DesiredResource{ID: id, Type: item.Type, Spec: item.Spec, Trigger: item.Trigger}
 	version, _ := os.Readlink(record.Path)
 	isLinkedArchive := func(k DesiredResource) bool {
 		return k.Type == schema.TypeArchive && archiveVersionDirName(record.Path, k.Resource) == version

@@ -63,11 +63,11 @@ func firstResource(raw map[string]any) map[string]any {
 func TestAcceptRefusesArtifactField(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
-	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("one")}
+	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("one")}
 	server := n.appContainer("m/c", "run")
 	n.mustApply(file, server)
 	before := n.inspectContainer("m/c")
-	file.Content = stringPtr("two")
+	file.Content = new("two")
 	data := editDeclarationJSON(t, n.nextDeclaration(file, server), func(raw map[string]any) { firstResource(raw)["artifact"] = "config" })
 	n.assertRefused(data, "resources[0].artifact")
 	n.converge()
@@ -82,7 +82,7 @@ func TestAcceptRefusesArtifactField(t *testing.T) {
 func TestAcceptRefusesBuildInstructions(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")
-	d := n.nextDeclaration(schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("one")})
+	d := n.nextDeclaration(schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("one")})
 	n.assertRefused(editDeclarationJSON(t, d, func(raw map[string]any) {
 		raw["resources"] = []any{map[string]any{"id": "m/b", "type": "build"}}
 	}), "build")
@@ -95,7 +95,7 @@ func TestMissingExecutableFailsOnlyItsService(t *testing.T) {
 	n := newNodeOn(t, "")
 	outcome, cause := n.apply(
 		schema.Resource{ID: "m/ghost", Type: schema.TypeService, Exec: "/usr/sbin/no-such-program"},
-		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("one")},
+		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("one")},
 	)
 	if outcome != host.OutcomeFailed || !strings.Contains(cause, "m/ghost") || !strings.Contains(cause, "/usr/sbin/no-such-program") {
 		t.Errorf("outcome = %s (%s), want a failure that names the service and its executable", outcome, cause)
@@ -184,7 +184,7 @@ func TestLongFilesAreReplacedAtomically(t *testing.T) {
 	t.Parallel()
 	n := newNodeOn(t, "")
 	content := func(i int) string { return strings.Repeat(fmt.Sprint(i%10), 200_000) }
-	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr(content(0))}
+	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new(content(0))}
 	n.mustApply(file)
 	inode := func() uint64 {
 		info, err := os.Stat(n.localPath(file.Path))
@@ -210,7 +210,7 @@ func TestLongFilesAreReplacedAtomically(t *testing.T) {
 	}()
 	for i := 1; i <= 30 || reads.Load() < 30; i++ { // continues if the reader has had too little CPU time
 		before := inode()
-		file.Content = stringPtr(content(i))
+		file.Content = new(content(i))
 		n.mustApply(file)
 		if inode() == before {
 			t.Error("the file was written in place")
@@ -227,7 +227,7 @@ func TestAcceptRefusesRestartOnForContainer(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	server := n.appContainer("m/c", "run")
-	config := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("x")}
+	config := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("x")}
 	server.RestartOn = []string{"m/f"}
 	n.assertRefused(encodeJSON(t, n.nextDeclaration(server, config)), "resources[0].restart-on")
 }
@@ -239,8 +239,8 @@ func TestRestartOnRestartsServiceOnce(t *testing.T) {
 	source, digest := n.pushArchive(map[string]string{"app*": program})
 	port := testenv.FreePort(t)
 	tree := schema.Resource{ID: "m/tree", Type: schema.TypeArchive, Path: "/srv/tree", Source: source, Digest: digest}
-	config := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("one")}
-	other := schema.Resource{ID: "m/o", Type: schema.TypeFile, Path: "/etc/mesh/m/o", Content: stringPtr("one")}
+	config := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("one")}
+	other := schema.Resource{ID: "m/o", Type: schema.TypeFile, Path: "/etc/mesh/m/o", Content: new("one")}
 	service := schema.Resource{
 		ID: "m/s", Type: schema.TypeService, Exec: "/srv/tree/app", Args: []string{"serve", fmt.Sprintf("127.0.0.1:%d", port), "/etc/mesh/m/f"},
 		RestartOn: []string{"m/f"}, After: []string{"m/f", "m/tree"},
@@ -253,12 +253,12 @@ func TestRestartOnRestartsServiceOnce(t *testing.T) {
 	}
 	n.mustApply(tree, config, other, service)
 	first := findProcessID(t, n.root+"/srv/tree/app")
-	other.Content = stringPtr("two")
+	other.Content = new("two")
 	n.mustApply(tree, config, other, service)
 	if pid := findProcessID(t, n.root+"/srv/tree/app"); pid != first || starts() != 1 {
 		t.Errorf("a file that is not in restart-on restarted the service")
 	}
-	config.Content = stringPtr("two")
+	config.Content = new("two")
 	n.mustApply(tree, config, other, service)
 	n.converge()
 	n.restartHost()
@@ -292,7 +292,7 @@ func TestMountedFileChangeDoesNotRestartContainer(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	port := testenv.FreePort(t)
-	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("one")}
+	file := schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("one")}
 	server := schema.Resource{
 		ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"serve", ":80", "/config/f"},
 		Mounts: []schema.Mount{{Source: "/etc/mesh/m", Target: "/config"}}, After: []string{"m/f"},
@@ -302,7 +302,7 @@ func TestMountedFileChangeDoesNotRestartContainer(t *testing.T) {
 	}
 	n.mustApply(file, server)
 	before := n.inspectContainer("m/c")
-	file.Content = stringPtr("two")
+	file.Content = new("two")
 	n.mustApply(file, server)
 	if got := httpGet(t, fmt.Sprintf("http://127.0.0.1:%d/", port)); got != "two" {
 		t.Errorf("file inside the container = %q, want two", got)
@@ -364,7 +364,7 @@ func TestUnresponsiveContainerIsReportedFailing(t *testing.T) {
 	n := newNode(t)
 	port := testenv.FreePort(t)
 	n.mustApply(
-		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: stringPtr("one")},
+		schema.Resource{ID: "m/f", Type: schema.TypeFile, Path: "/etc/mesh/m/f", Content: new("one")},
 		schema.Resource{
 			ID: "m/c", Type: schema.TypeContainer, Image: n.image, Command: []string{"serve", ":80", "/config/f"},
 			Mounts: []schema.Mount{{Source: "/etc/mesh/m", Target: "/config"}},

@@ -20,9 +20,9 @@ func TestSecretsReachEnvAndFilesAndNothingElseOnEachEngine(t *testing.T) {
 		c.ReadOnly = true
 		c.Env = map[string]string{"V": "${secret.key} $${literal} ${provision.db.url}"}
 		c.Files = []schema.ContainerFile{
-			{Target: "/run/secrets/key", Content: stringPtr("${secret.key}")},
+			{Target: "/run/secrets/key", Content: new("${secret.key}")},
 			{Target: "/etc/plain", Data: []byte("${secret.key}\xff")},
-			{Target: "/etc/others", Content: stringPtr("${provision.db.password}"), Owner: "1001"},
+			{Target: "/etc/others", Content: new("${provision.db.password}"), Owner: "1001"},
 		}
 		c.Secrets = map[string]schema.Sealed{
 			"secret.key":   *n.sealSecret("m", "secret.key", "good-canary-${1}"),

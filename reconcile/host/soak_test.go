@@ -61,7 +61,7 @@ func TestSoakBrokerFailuresRestartNothing(t *testing.T) {
 		faults[at].inject()
 		generation := int64(round + 2)
 		last := resources[len(resources)-1]
-		last.Content = stringPtr(fmt.Sprint(generation))
+		last.Content = new(fmt.Sprint(generation))
 		c.push(n.nextDeclaration(append(resources[:len(resources)-1:len(resources)-1], last)...))
 		label := fmt.Sprintf("round %d, seed %d: %s", round, seed, faults[at].name)
 		// Allow twice the maximum reconnect backoff, plus a margin for a busy machine.

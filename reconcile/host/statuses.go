@@ -94,7 +94,7 @@ func (b *statusBoard) observeStatuses(ctx context.Context, module string, listin
 	}
 	for _, r := range resourcesOf(d.Resources, module) {
 		if _, ok := findResourceByID(wanted, r.ID); !ok { // the module was rolled back to a version without this resource
-			missing := observedStatus{ResourceStatus: schema.ResourceStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}}
+			missing := observedStatus{ID: r.ID, Type: r.Type, Phase: PhaseFailed}
 			statuses = append(statuses, b.withUpdateResult(missing, DesiredResource{Resource: r}, Item{}))
 		}
 	}
@@ -152,7 +152,7 @@ func (b *statusBoard) runDueHealthChecks(ctx context.Context, checks map[string]
 }
 
 func (b *statusBoard) resourceStatus(ctx context.Context, w DesiredResource, s machineSnapshot, check *healthCheck) observedStatus {
-	status := observedStatus{ResourceStatus: schema.ResourceStatus{ID: w.ID, Type: w.Type}}
+	status := observedStatus{ID: w.ID, Type: w.Type}
 	item := s.observed.Items[w.ID]
 	if isContainerOrService(w.Type) && !item.Ended && b.gate.holds(schema.ModuleOf(w.ID)) {
 		status.Phase, status.Message = PhaseStarting, b.gate.describeClosedGate()

@@ -162,9 +162,9 @@ func TestPermissionChangesApplyImmediately(t *testing.T) {
 		}
 	}
 	expectAllowed("with its role", token, true)
-	mustCall(m, api.OperatorRevoke, api.OperatorGrantIn{Name: "max", Grant: api.Grant{Role: "polisher"}})
+	mustCall(m, api.OperatorRevoke, api.OperatorGrantIn{Name: "max", Role: "polisher"})
 	expectAllowed("without its role", token, false)
-	mustCall(m, api.OperatorGrant, api.OperatorGrantIn{Name: "max", Grant: api.Grant{Role: "polisher"}})
+	mustCall(m, api.OperatorGrant, api.OperatorGrantIn{Name: "max", Role: "polisher"})
 	expectAllowed("with its role again", token, true)
 	mustCall(m, api.RolePut, api.Role{Name: "polisher", Actions: []string{"mesh:iam:read"}})
 	expectAllowed("with a role that has changed", token, false)
@@ -268,7 +268,7 @@ func TestOperatorCannotEscalatePermissions(t *testing.T) {
 	mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: "max", Grants: []api.Grant{{Role: "hr"}}})
 	for _, message := range []string{
 		apiErrorMessage(m, "max", api.OperatorAdd, api.OperatorAddIn{Name: "eve", Grants: []api.Grant{{Role: "admin"}}}),
-		apiErrorMessage(m, "max", api.OperatorGrant, api.OperatorGrantIn{Name: "max", Grant: api.Grant{Role: "admin"}}),
+		apiErrorMessage(m, "max", api.OperatorGrant, api.OperatorGrantIn{Name: "max", Role: "admin"}),
 		apiErrorMessage(m, "max", api.RolePut, api.Role{Name: "hr", Actions: []string{"mesh:*:*"}}),
 		apiErrorMessage(m, "max", api.OperatorRenew, api.OperatorTokenIn{Name: "anna"}),
 	} {
@@ -293,7 +293,7 @@ func TestLastAdministratorCannotBeRemoved(t *testing.T) {
 	}
 	mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: "max", Grants: []api.Grant{{Role: "admin"}}})
 	mustCall(m, api.OperatorRemove, api.OperatorRef{Name: "anna"})
-	if _, err := api.OperatorRevoke.Do(t.Context(), m, api.OperatorGrantIn{Name: "max", Grant: api.Grant{Role: "admin"}}); err == nil {
+	if _, err := api.OperatorRevoke.Do(t.Context(), m, api.OperatorGrantIn{Name: "max", Role: "admin"}); err == nil {
 		t.Error("revoked the last administrator's role, want an error")
 	}
 }
@@ -347,7 +347,7 @@ func TestIAMRoleCannotRemoveAdministrators(t *testing.T) {
 	mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: "eve", Grants: []api.Grant{{Role: "admin"}}})
 	for _, message := range []string{
 		apiErrorMessage(m, "max", api.OperatorRemove, api.OperatorRef{Name: "eve"}),
-		apiErrorMessage(m, "max", api.OperatorRevoke, api.OperatorGrantIn{Name: "eve", Grant: api.Grant{Role: "admin"}}),
+		apiErrorMessage(m, "max", api.OperatorRevoke, api.OperatorGrantIn{Name: "eve", Role: "admin"}),
 	} {
 		if !strings.Contains(message, "so cannot grant or revoke it") {
 			t.Errorf("error = %q, want a missing permission error", message)

@@ -27,7 +27,7 @@ func TestStoredRoleOutranksANewBuiltInRole(t *testing.T) {
 	reconciletest.Do(m, api.RolePut, api.Role{Name: name, Actions: []string{"mesh:nodes:read"}})
 	wantActions("mesh:nodes:read")
 
-	grant := api.OperatorGrantIn{Name: "scraper", Grant: api.Grant{Role: name}}
+	grant := api.OperatorGrantIn{Name: "scraper", Role: name}
 	reconciletest.Do(m, api.OperatorRevoke, grant)
 	reconciletest.Do(m, api.RoleRemove, api.RoleRef{Name: name})
 	reconciletest.Do(m, api.OperatorGrant, grant)

@@ -46,7 +46,7 @@ func listNodeLabels(ctx context.Context, _ *extension.Context, tx pgx.Tx) ([]ext
 	}
 	all := make([]extension.Projected, len(nodes))
 	for i, node := range nodes {
-		all[i] = extension.Projected{Resource: extension.Resource{Type: "node", ID: node.Name}, Labels: node.Labels}
+		all[i] = extension.Projected{Type: "node", ID: node.Name, Labels: node.Labels}
 	}
 	return all, nil
 }

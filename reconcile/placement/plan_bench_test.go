@@ -66,7 +66,7 @@ func BenchmarkPlanGrowth(b *testing.B) {
 		nodes := newFleet(5000, 0)
 		for _, n := range nodes {
 			for range each {
-				n.Take(placement.Hold{Held: placement.Held{During: placement.During{From: now.Add(-time.Hour), To: now.Add(time.Hour)}}}, true)
+				n.Take(placement.Hold{During: placement.During{From: now.Add(-time.Hour), To: now.Add(time.Hour)}}, true)
 			}
 		}
 		benchmarkShortlistAndFull(b, fmt.Sprintf("reservations=%d", 5000*each), newRequest(nil), nodes)

@@ -31,9 +31,9 @@ func TestScorerWeightPrecedence(t *testing.T) {
 		configured   map[string]float64
 		want         float64
 	}{
-		"option overrides scorer": {placement.Weight(0.5), map[string]float64{"s": 0.75}, 0.75},
-		"configured as 0":         {placement.Weight(0.5), map[string]float64{"s": 0}, 0},
-		"scorer weight":           {placement.Weight(0.5), nil, 0.5},
+		"option overrides scorer": {new(0.5), map[string]float64{"s": 0.75}, 0.75},
+		"configured as 0":         {new(0.5), map[string]float64{"s": 0}, 0},
+		"scorer weight":           {new(0.5), nil, 0.5},
 		"scorer weight 0":         {placement.Weight(0), nil, 0},
 		"neither":                 {nil, nil, 1},
 	} {

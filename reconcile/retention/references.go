@@ -66,9 +66,8 @@ func readWhenContentBecameUnneeded(ctx context.Context, q inventory.Queryer) (ma
 // isRequestFailure reports whether err is a network error or an HTTP error other than 404. Such an error does
 // not show whether the content exists.
 func isRequestFailure(err error) bool {
-	var urlErr *url.Error
 	var status *registry.StatusError
-	if errors.As(err, &urlErr) {
+	if _, ok := errors.AsType[*url.Error](err); ok {
 		return true
 	}
 	return errors.As(err, &status) && status.Status != http.StatusNotFound

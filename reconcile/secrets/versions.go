@@ -101,7 +101,7 @@ func (s *Secrets) ImportConfig(ctx context.Context, c *extension.Context, tx pgx
 	config, changed := storedConfig{}, len(current) != len(variables)
 	for name, v := range variables {
 		config[name] = current[name] // an equal value keeps its ID
-		in := api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: module}, Set: map[string]string{name: v.Value}, Plain: v.Plain}
+		in := api.ConfigChangeIn{Module: module, Set: map[string]string{name: v.Value}, Plain: v.Plain}
 		edited, err := s.editConfig(config, in, "", c.Clock.Now().UTC())
 		if err != nil {
 			return err

@@ -64,10 +64,10 @@ var groups = managedList[schema.MeshGroup]{
 		return unversioned(ports.IAMOf(v.Context).GroupRoles(ctx, v.Tx))
 	},
 	put: func(ctx context.Context, w *writer, e schema.MeshGroup, _ *schema.MeshGroup) error {
-		return call(ctx, w, api.GroupGrant, api.GroupMapping{Group: e.Group, Grant: api.Grant{Role: e.Role, Scope: e.On}})
+		return call(ctx, w, api.GroupGrant, api.GroupMapping{Group: e.Group, Role: e.Role, Scope: e.On})
 	},
 	remove: func(ctx context.Context, w *writer, e schema.MeshGroup) error {
-		return call(ctx, w, api.GroupRevoke, api.GroupMapping{Group: e.Group, Grant: api.Grant{Role: e.Role, Scope: e.On}})
+		return call(ctx, w, api.GroupRevoke, api.GroupMapping{Group: e.Group, Role: e.Role, Scope: e.On})
 	},
 	// A member who is left without a role is removed.
 	protected: func(v *view, e schema.MeshGroup) bool { return slices.Contains(v.callerGroups, e.Group) },

@@ -78,7 +78,7 @@ func Rehearse(ctx context.Context, c *extension.MethodContext, file *builds.Mesh
 	if err != nil {
 		return api.StateOut{}, err
 	}
-	return applyMeshJSON(ctx, c, desired, api.StateApplyIn{StateIn: api.StateIn{Prune: prune}}, true)
+	return applyMeshJSON(ctx, c, desired, api.StateApplyIn{Prune: prune}, true)
 }
 
 func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in api.StateApplyIn) (api.StateOut, error) {

@@ -93,7 +93,7 @@ func ExtensionWith(describe func(context.Context, pgx.Tx, *api.Tenant) error) ex
 // rowDisablingTenantGrants returns a row for the authorisation table. While that row exists, roles granted
 // for the tenant give no permissions.
 func rowDisablingTenantGrants(tenant string) extension.Projected {
-	return extension.Projected{Resource: extension.Resource{Type: "tenant", ID: tenant}, Tenant: tenant, Pending: true}
+	return extension.Projected{Type: "tenant", ID: tenant, Tenant: tenant, Pending: true}
 }
 
 // CheckName validates the name of a tenant.

@@ -169,8 +169,7 @@ func (t *transaction) sendWithQueued(ctx context.Context, callerBatch *pgx.Batch
 // pgx reports a prepare or encode error at the start of the batch, whichever statement caused it. In that
 // case the failed statement is looked up by its SQL text.
 func wrapQueuedError(err error, first queuedStatement, all []queuedStatement) error {
-	var unsent pgx.ErrPreprocessingBatch
-	if errors.As(err, &unsent) {
+	if unsent, ok := errors.AsType[pgx.ErrPreprocessingBatch](err); ok {
 		err = unsent.Unwrap()
 		at := slices.IndexFunc(all, func(stmt queuedStatement) bool { return stmt.sql == unsent.SQL() })
 		if at < 0 {

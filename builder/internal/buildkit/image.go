@@ -23,7 +23,6 @@ import (
 	"github.com/moby/buildkit/exporter/containerimage/exptypes"
 	dockerspec "github.com/moby/docker-image-spec/specs-go/v1"
 	"github.com/opencontainers/go-digest"
-	specs "github.com/opencontainers/image-spec/specs-go"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
@@ -152,7 +151,7 @@ func (e *imageExporter) writeOCILayout(ctx context.Context, root ocispec.Descrip
 	return root, errors.Join(
 		writeJSONFile(filepath.Join(e.out.Layout, ocispec.ImageLayoutFile), ocispec.ImageLayout{Version: ocispec.ImageLayoutVersion}),
 		writeJSONFile(filepath.Join(e.out.Layout, ocispec.ImageIndexFile), ocispec.Index{
-			Versioned: specs.Versioned{SchemaVersion: 2}, Manifests: []ocispec.Descriptor{root},
+			SchemaVersion: 2, Manifests: []ocispec.Descriptor{root},
 		}),
 	)
 }

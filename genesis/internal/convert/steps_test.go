@@ -38,7 +38,7 @@ func readData(dir string) string {
 const oldData, newData = "1 old old", "2 new new"
 
 func newConverter(t *testing.T) converter {
-	c := converter{Plan: Plan{From: "1", To: "2"}, out: io.Discard, server: server{data: t.TempDir(), versionFile: "VERSION"}}
+	c := converter{From: "1", To: "2", out: io.Discard, data: t.TempDir(), versionFile: "VERSION"}
 	c.prepareRevert = converter.compareProviderDatabases
 	c.convert = func(c converter, _ context.Context, dir string) error {
 		defer c.logf("converted")

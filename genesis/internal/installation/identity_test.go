@@ -16,7 +16,7 @@ import (
 // stoppedInstallation returns the files of a complete installation, of which nothing runs.
 func stoppedInstallation(t *testing.T) *Installation {
 	t.Helper()
-	in := &Installation{Options: Options{Dir: t.TempDir(), Out: io.Discard}}
+	in := &Installation{Dir: t.TempDir(), Out: io.Discard}
 	l := in.Layout()
 	_, err := keys.LoadOrCreate(l, "gen")
 	config := host.Config{Mesh: "gen", Node: "g1", Address: "127.0.0.2", DeclarationKey: make([]byte, 32)}

@@ -53,7 +53,7 @@ func TestLongRestoreOpensABackupThatNeedsBothKeys(t *testing.T) {
 	must(err)
 	newKey, err := archive.NewKey()
 	must(err)
-	in := &installation.Installation{Options: installation.Options{Dir: t.TempDir(), Out: io.Discard}}
+	in := &installation.Installation{Dir: t.TempDir(), Out: io.Discard}
 	r := &restorer{Installation: in, options: Options{From: t.TempDir(), Key: newKey, OtherKeys: []archive.Key{oldKey}}}
 	must(writeTargetBackup(t.Context(), r.options.From, oldKey, newKey))
 	must(r.openTarget())

@@ -84,7 +84,7 @@ func (r *restorer) recoverModules(ctx context.Context) error {
 	if err := r.useTarget(ctx, client); err != nil {
 		return fmt.Errorf("make %s the backup target: %w", r.options.From, err)
 	}
-	run, err := api.BackupRestore.Do(ctx, client, api.RestoreIn{MoveIn: api.MoveIn{Module: api.MeshBackups, From: strings.Join(append([]string{r.Node}, r.options.Lost...), ",")}})
+	run, err := api.BackupRestore.Do(ctx, client, api.RestoreIn{Module: api.MeshBackups, From: strings.Join(append([]string{r.Node}, r.options.Lost...), ",")})
 	if err != nil {
 		return fmt.Errorf("start the recovery: %w", err)
 	}
@@ -214,7 +214,7 @@ func (r *restorer) resealSecrets(ctx context.Context, client *apiclient.Client, 
 	if err != nil {
 		return err
 	}
-	_, err = api.BackupRestore.Do(ctx, client, api.RestoreIn{MoveIn: api.MoveIn{Module: api.MeshBackups, From: r.Node, Secrets: resealed}})
+	_, err = api.BackupRestore.Do(ctx, client, api.RestoreIn{Module: api.MeshBackups, From: r.Node, Secrets: resealed})
 	return err
 }
 

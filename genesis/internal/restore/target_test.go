@@ -11,7 +11,7 @@ import (
 
 func TestRestoreTakesAMissingPartFromAnOlderBackup(t *testing.T) {
 	var out strings.Builder
-	in := &installation.Installation{Options: installation.Options{Out: &out}}
+	in := &installation.Installation{Out: &out}
 	r := restorer{Installation: in, target: &backupTarget{backups: []backupstore.Backup{
 		{ID: "new", Parts: []backupstore.Part{{Name: recovery.PartState, Snapshot: "new state"}}},
 		{ID: "old", Parts: []backupstore.Part{{Name: recovery.PartState, Snapshot: "old state"}, {Name: recovery.PartImages, Snapshot: "old images"}}},

@@ -124,7 +124,7 @@ func deleteTree(files map[string]*candidate, root string) {
 }
 
 func readCandidate(header *tar.Header, content io.Reader) (*candidate, error) {
-	file := &candidate{Disk: Disk{Header: *header}}
+	file := &candidate{Header: *header}
 	if header.Typeflag != tar.TypeReg && header.Typeflag != tar.TypeGNUSparse {
 		file.problem = errors.New("it is not a regular file")
 		return file, nil

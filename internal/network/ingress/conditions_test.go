@@ -36,7 +36,7 @@ func protectedRoutes(ids string) []control.Route {
 // sendRoutes sends a table with shop's routes, a sign-in module's, and all conditions.
 func (n *node) sendRoutes(routes ...control.Route) {
 	nodes := n.table.Routes[0].Nodes
-	n.table.Routes = []control.MeshRoute{{Route: control.Route{Host: signInHost, Port: 1}, Module: "login", Nodes: nodes}}
+	n.table.Routes = []control.MeshRoute{{Host: signInHost, Port: 1, Module: "login", Nodes: nodes}}
 	for _, r := range routes {
 		n.table.Routes = append(n.table.Routes, control.MeshRoute{Route: r, Module: "shop", Nodes: nodes})
 	}

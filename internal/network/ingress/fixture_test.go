@@ -86,12 +86,12 @@ type node struct {
 // startMesh starts the nodes n0, n1 and so on. Their tables list shop on all of them.
 func startMesh(t *testing.T, size int, options ...func(*Config)) []*node {
 	table := control.Table{
-		Routes:       []control.MeshRoute{{Route: control.Route{Host: shop, Port: 1}, Module: "shop"}},
+		Routes:       []control.MeshRoute{{Host: shop, Port: 1, Module: "shop"}},
 		Certificates: []control.Certificate{issue(testCA, shop)}, Identity: issue(testCA, control.PeerName), PeerCA: string(testCAPEM),
 	}
 	var nodes []*node
 	for i := range size {
-		n := &node{t: t, Client: control.Client{Dir: t.TempDir()}}
+		n := &node{t: t, Dir: t.TempDir()}
 		n.config = Config{Dir: n.Dir, HTTP: "127.0.0.1:0", HTTPS: testenv.FreeAddress(t), Log: slog.New(slog.DiscardHandler), timeouts: defaultTimeouts}
 		n.config.Compress = true
 		n.config.timeouts.quiet, n.config.timeouts.crash = 20*time.Millisecond, 0

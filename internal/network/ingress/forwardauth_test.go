@@ -89,7 +89,7 @@ func TestOnlyTheSignInModuleSetsItsHeaders(t *testing.T) {
 		back.deploySignIn(checkSession)
 		back.deployModule("blog", echoVisitor, control.Route{Host: shop, Path: "/blog"})
 		protect(front, back, echoVisitor, append(protectedRoutes(staffAuth), control.Route{Host: "open.test"})...)
-		front.table.Routes = append(front.table.Routes, control.MeshRoute{Route: control.Route{Host: shop, Path: "/blog", Port: 1}, Module: "blog"})
+		front.table.Routes = append(front.table.Routes, control.MeshRoute{Host: shop, Path: "/blog", Port: 1, Module: "blog"})
 		front.sendTable()
 		lines := append([]string{session, "Connection: X-Auth-Request-Email"}, forgedEmails...)
 		for _, path := range adminSpellings {
@@ -114,7 +114,7 @@ func TestSignInModuleGetsADescriptionOfTheRequest(t *testing.T) {
 		checks := make(chan string, 1)
 		back.deploySignIn(func(w http.ResponseWriter, r *http.Request) {
 			text := fmt.Sprintf("%s %s%s %q %q", r.Method, r.Host, r.RequestURI, readAll(r.Body), identityHeaders(r))
-			for _, name := range strings.Fields("X-Forwarded-Method X-Forwarded-Proto X-Forwarded-Host X-Forwarded-Uri X-Forwarded-For Authorization X-Original-Url") {
+			for name := range strings.FieldsSeq("X-Forwarded-Method X-Forwarded-Proto X-Forwarded-Host X-Forwarded-Uri X-Forwarded-For Authorization X-Original-Url") {
 				text += " " + strings.Join(r.Header[name], ",")
 			}
 			checks <- text
@@ -124,7 +124,7 @@ func TestSignInModuleGetsADescriptionOfTheRequest(t *testing.T) {
 		body := strings.Repeat("x", 2*maxBufferedBody)
 		request := must(http.NewRequest(http.MethodPut, shopURL+"/a%2Fb?c=d", strings.NewReader(body)))
 		request.Header = http.Header{"Cookie": {"session=valid"}, "Authorization": {"Bearer token"}}
-		for _, forged := range strings.Fields("X-Forwarded-Uri X-Forwarded-Method X-Forwarded-Host X-Original-Url X-Auth-Request-Email") {
+		for forged := range strings.FieldsSeq("X-Forwarded-Uri X-Forwarded-Method X-Forwarded-Host X-Original-Url X-Auth-Request-Email") {
 			request.Header.Set(forged, "forged")
 		}
 		expect(t, "response", summary(front.client(false).RoundTrip(request)), "200 "+staffVisitor+body)

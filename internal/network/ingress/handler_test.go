@@ -80,7 +80,7 @@ func FuzzStripPrefix(f *testing.F) {
 	for _, seed := range []string{"/é", "/%C3%a9/a%2Fb", "/é%2Fx", "/é//x?y"} {
 		f.Add(seed)
 	}
-	all := buildRoutes([]control.MeshRoute{{Route: control.Route{Host: shop, Path: "/é"}}}, nil, conditions{})
+	all := buildRoutes([]control.MeshRoute{{Host: shop, Path: "/é"}}, nil, conditions{})
 	f.Fuzz(func(t *testing.T, target string) {
 		u, err := url.ParseRequestURI(target)
 		if err != nil || all.match(shop, u.Path) == nil {

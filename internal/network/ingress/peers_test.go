@@ -29,7 +29,7 @@ func TestControllersAndModulesNeverGetEachOthersRequests(t *testing.T) {
 	controller := control.ControllerPeer("n0")
 	ps := &peers{byNode: map[string]*peer{}}
 	for _, name := range []string{"n1", controller} {
-		ps.byNode[name] = &peer{Peer: control.Peer{Node: name}}
+		ps.byNode[name] = &peer{Node: name}
 	}
 	for listed, want := range map[string]string{"n2": "n1", controller: controller} {
 		if got := ps.candidates([]string{listed}); len(got) != 1 || got[0].Node != want {
@@ -38,6 +38,6 @@ func TestControllersAndModulesNeverGetEachOthersRequests(t *testing.T) {
 	}
 
 	stale := newBackend(control.Backend{ID: shopID, Routes: []control.Route{{Host: shop, Port: 1}, {Host: shop, Path: "/signin", Port: 1}}}, defaultTimeouts)
-	all := buildRoutes([]control.MeshRoute{{Route: control.Route{Host: shop}, Nodes: []string{controller}}}, []*backend{stale}, conditions{})
+	all := buildRoutes([]control.MeshRoute{{Host: shop, Nodes: []string{controller}}}, []*backend{stale}, conditions{})
 	expect(t, "local replicas for the dashboard", len(all.match(shop, "/signin").local), 0)
 }

@@ -27,7 +27,7 @@ const (
 	ignoreHostScope = "3" // a value of arp_ignore
 )
 
-var loopback = &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1, Name: "lo"}}
+var loopback = &netlink.Device{Index: 1, Name: "lo"}
 
 // lookUp returns this package's copy of the address, and whether the machine lacks any other.
 func lookUp(address string) (kept *netlink.Addr, lost bool, _ error) {

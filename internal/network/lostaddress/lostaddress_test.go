@@ -30,7 +30,7 @@ func TestKeepHoldsAnAddressOnlyWhileItIsLost(t *testing.T) {
 			t.Errorf("%s: lost = %t, listening: %v; want lost = %t, listens = %t", when, IsLost(address), err, lost, listens)
 		}
 	}
-	link := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "plain", Flags: net.FlagUp}, PeerName: "strict"}
+	link := &netlink.Veth{Name: "plain", Flags: net.FlagUp, PeerName: "strict"}
 	must(netlink.LinkAdd(link))
 	defer netlink.LinkDel(link)
 	arpIgnore := func(name string) string { return "/proc/sys/net/ipv4/conf/" + name + "/arp_ignore" }

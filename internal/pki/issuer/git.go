@@ -54,7 +54,7 @@ func ParseGitServer(secret []byte) (*GitServer, error) {
 	ca := encodePEM("CERTIFICATE", pair.Certificate[len(pair.Certificate)-1])
 	for block, rest := pem.Decode(secret); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == tokenKeyBlock && len(block.Bytes) > 0 {
-			return &GitServer{GitAccess: GitAccess{ca: string(ca), tokenKey: block.Bytes}, Certificate: pair}, nil
+			return &GitServer{ca: string(ca), tokenKey: block.Bytes, Certificate: pair}, nil
 		}
 	}
 	return nil, errors.New("the git server's secret has no token key")

@@ -160,7 +160,7 @@ func filesByName(builder Builder) map[string]File {
 
 func newProject(dir string, options Options, builder Builder, files map[string]File) *project {
 	p := &project{
-		Draft: Draft{Module: &schema.Module{Name: options.Name}, Files: map[string][]byte{}}, dir: dir, options: options, builder: builder,
+		Module: &schema.Module{Name: options.Name}, Files: map[string][]byte{}, dir: dir, options: options, builder: builder,
 		fileTree: newFileTree(files), container: schema.Resource{ID: server, Type: schema.TypeContainer, Artifact: server},
 		processes: map[string]process{}, buildArgs: variables{}, otherArtifacts: map[string]schema.Artifact{},
 	}

@@ -127,7 +127,7 @@ func (e *errorSpan) add(sample Sample, errors int64) {
 		burst += e.previous.Errors
 	}
 	e.burst = max(e.burst, burst)
-	e.previous = Sample{To: sample.To, Counts: Counts{Errors: errors}}
+	e.previous = Sample{To: sample.To, Errors: errors}
 }
 
 func (e *errorSpan) lasts() bool {

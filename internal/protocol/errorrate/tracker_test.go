@@ -47,7 +47,7 @@ func steady(perSecond, share float64) traffic {
 		return int64((elapsed+SampleInterval).Seconds()*rate) - int64(elapsed.Seconds()*rate)
 	}
 	return func(elapsed time.Duration) Sample {
-		return Sample{Counts: Counts{Requests: count(elapsed, perSecond), Errors: count(elapsed, perSecond*share)}}
+		return Sample{Requests: count(elapsed, perSecond), Errors: count(elapsed, perSecond*share)}
 	}
 }
 
@@ -62,15 +62,15 @@ func (r *replica) serve(duration time.Duration, next traffic) (status Status, el
 func unavailableFor(duration time.Duration) traffic {
 	return func(elapsed time.Duration) Sample {
 		if elapsed < duration {
-			return Sample{Counts: Counts{Requests: 10, Errors: 10}, Unavailable: 10}
+			return Sample{Requests: 10, Errors: 10, Unavailable: 10}
 		}
-		return Sample{Counts: Counts{Requests: 10}}
+		return Sample{Requests: 10}
 	}
 }
 
 func errorsAt(counts map[time.Duration]int64) traffic {
 	return func(elapsed time.Duration) Sample {
-		return Sample{Counts: Counts{Requests: 3 + counts[elapsed], Errors: counts[elapsed]}}
+		return Sample{Requests: 3 + counts[elapsed], Errors: counts[elapsed]}
 	}
 }
 
@@ -163,7 +163,7 @@ func (r *replica) poisson(mean float64) (n int64) {
 
 func (r *replica) randomSample(requests, share float64) Sample {
 	errors := r.poisson(requests * share)
-	return Sample{Counts: Counts{Requests: errors + r.poisson(requests*(1-share)), Errors: errors}}
+	return Sample{Requests: errors + r.poisson(requests*(1-share)), Errors: errors}
 }
 
 // isRolledBack simulates a release. The previous version has served for between 5 seconds and 10 minutes.

@@ -28,7 +28,7 @@ func TestLongExamplePluginBuildsAndPassesItsTests(t *testing.T) {
 	if err != nil {
 		t.Fatal(out, err)
 	}
-	for _, imported := range strings.Fields(out) {
+	for imported := range strings.FieldsSeq(out) {
 		if strings.HasPrefix(imported, module) && !slices.Contains(contract, imported) {
 			t.Errorf("the plugin imports %s", imported)
 		}

@@ -25,7 +25,7 @@ func Main(m *testing.M) {
 	var err error
 	if os.Getenv(marker) == "" {
 		err = restart()
-	} else if err = netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}); err == nil {
+	} else if err = netlink.LinkSetUp(&netlink.Device{Index: 1}); err == nil {
 		os.Exit(m.Run())
 	}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {

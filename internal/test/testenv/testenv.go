@@ -118,8 +118,8 @@ func (p *serverPool) stopAll() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var err error
-	for i := len(p.processes) - 1; i >= 0; i-- {
-		p.processes[i].kill()
+	for _, process := range slices.Backward(p.processes) {
+		process.kill()
 	}
 	p.processes = nil
 	for _, root := range p.roots {

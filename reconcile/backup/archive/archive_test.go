@@ -144,7 +144,7 @@ func TestJoinedReadsEveryPart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range strings.Fields("rows rows rows " + following) {
+		for name := range strings.FieldsSeq("rows rows rows " + following) {
 			err = errors.Join(err, w.Add(name, 2, strings.NewReader("ab")))
 		}
 		if err := errors.Join(err, w.Close()); err != nil {

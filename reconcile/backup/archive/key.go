@@ -61,7 +61,7 @@ func ReadKeyFile(name string, stdin io.Reader) (Key, error) {
 func ReadKey(r io.Reader) (Key, error) {
 	lines := bufio.NewScanner(io.LimitReader(r, 1<<20))
 	for lines.Scan() {
-		for _, word := range strings.Fields(lines.Text()) {
+		for word := range strings.FieldsSeq(lines.Text()) {
 			if !strings.HasPrefix(strings.ToUpper(word), "AGE-SECRET-KEY-") {
 				continue
 			}

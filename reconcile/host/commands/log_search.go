@@ -80,7 +80,7 @@ func (m *Machine) lineFilter(resource string, pattern *logarchive.Pattern, until
 // searchContainerLogs reads the lines of all containers that a resource has had.
 func (m *Machine) searchContainerLogs(ctx context.Context, resource string, in command.LogsIn, pattern *logarchive.Pattern, maxBytes int) (command.Log, error) {
 	query := logarchive.Query{
-		Resource: resource, Period: logarchive.Period{From: in.Since, To: in.Until}, Pattern: pattern, MaxLines: in.Tail, MaxBytes: maxBytes,
+		Resource: resource, From: in.Since, To: in.Until, Pattern: pattern, MaxLines: in.Tail, MaxBytes: maxBytes,
 	}
 	end := logarchive.Position{Time: time.Now()}
 	found, err := m.searchArchive(ctx, in.Archive.Module, query)

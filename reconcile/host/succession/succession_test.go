@@ -26,7 +26,7 @@ func writeFakeBinary(t *testing.T, text string) string {
 func prepareUpgrade(t *testing.T, state, digest string) {
 	t.Helper()
 	r := Read(state)
-	if err := r.Prepare(t.Context(), Trial{Program: Program{Path: writeFakeBinary(t, "echo 1"), Digest: digest}, Generation: 7}); err != nil {
+	if err := r.Prepare(t.Context(), Trial{Path: writeFakeBinary(t, "echo 1"), Digest: digest, Generation: 7}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -109,7 +109,7 @@ func TestPrepareRejectsBinaryThatCannotRun(t *testing.T) {
 	t.Parallel()
 	state := t.TempDir()
 	r := Read(state)
-	err := r.Prepare(t.Context(), Trial{Program: Program{Path: writeFakeBinary(t, "echo wrong architecture; exit 3"), Digest: "sha256:1"}})
+	err := r.Prepare(t.Context(), Trial{Path: writeFakeBinary(t, "echo wrong architecture; exit 3"), Digest: "sha256:1"})
 	if err == nil || !strings.Contains(err.Error(), "wrong architecture") {
 		t.Errorf("Prepare = %v, want an error with the binary's output", err)
 	}

@@ -86,8 +86,7 @@ func (a *App) RetryWhileUnavailable(ctx context.Context, request func() error) e
 	for started := time.Now(); ; {
 		err := request()
 		unavailable := errors.Is(err, apiclient.ErrUnreachable)
-		var problem *api.Error
-		if errors.As(err, &problem) {
+		if problem, ok := errors.AsType[*api.Error](err); ok {
 			unavailable = problem.Code == api.CodeUnavailable
 		}
 		if !unavailable || time.Since(started) > ReconnectTimeout {

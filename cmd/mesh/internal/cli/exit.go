@@ -58,8 +58,7 @@ func (a *App) ReportError(ctx context.Context, err error) int {
 	if err == nil {
 		return ExitDone
 	}
-	var result *ExitError
-	if errors.As(err, &result) {
+	if result, ok := errors.AsType[*ExitError](err); ok {
 		if result.Message != "" {
 			a.PrintError(result.Message, result.Hints...)
 		}
@@ -91,8 +90,7 @@ func (a *App) ReportError(ctx context.Context, err error) int {
 		a.PrintError("timed out; the operation continues in the background", "mesh status shows its progress")
 		return ExitTimeout
 	}
-	var problem *api.Error
-	if errors.As(err, &problem) {
+	if problem, ok := errors.AsType[*api.Error](err); ok {
 		a.PrintError(problem.Message, strings.Split(problem.Remedy, "\n")...)
 		return ExitCodeForAPIError(problem.Code)
 	}

@@ -51,7 +51,7 @@ func ParseSynopsis(cmd *cobra.Command) Synopsis {
 func splitOutsideBrackets(text string) []string {
 	depth := 0
 	var words []string
-	for _, field := range strings.Fields(text) {
+	for field := range strings.FieldsSeq(text) {
 		if depth > 0 {
 			words[len(words)-1] += field
 		} else {

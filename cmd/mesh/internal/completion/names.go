@@ -18,7 +18,7 @@ func completeModules(ctx context.Context, client api.Caller, prefix string) []st
 }
 
 func completeNodes(ctx context.Context, client api.Caller, prefix string) []string {
-	out, err := api.NodeOverview.Do(ctx, client, api.NodeOverviewIn{Search: prefix, Page: api.Page{Limit: api.MaxPageSize}})
+	out, err := api.NodeOverview.Do(ctx, client, api.NodeOverviewIn{Search: prefix, Limit: api.MaxPageSize})
 	switch {
 	case cli.IsMissingMethod(err, api.NodeOverview):
 		old, _ := api.NodeList.Do(ctx, client, api.None{})

@@ -123,7 +123,7 @@ func Deploy(ctx context.Context, a *cli.App, client *apiclient.Client, options D
 	if err != nil {
 		return releases.ExplainMissingSoak(err)
 	}
-	op, release, err := WatchDeploy(ctx, a, client, op, &DeployWatcher{OperationWatcher: operations.OperationWatcher{Detach: options.Detach}, Logs: options.Logs})
+	op, release, err := WatchDeploy(ctx, a, client, op, &DeployWatcher{Detach: options.Detach, Logs: options.Logs})
 	if err != nil {
 		return err
 	}

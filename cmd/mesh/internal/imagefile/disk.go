@@ -27,7 +27,7 @@ func PackDisk(dir string, disk io.Reader, format string, size int64) error {
 		return fmt.Errorf("compress the disk: %w", err)
 	}
 	config, err := json.Marshal(oci.Image{
-		Platform: oci.Platform{OS: "linux", Architecture: "amd64"}, RootFS: oci.RootFS{Type: "layers", DiffIDs: []digest.Digest{diffID}},
+		OS: "linux", Architecture: "amd64", RootFS: oci.RootFS{Type: "layers", DiffIDs: []digest.Digest{diffID}},
 	})
 	return errors.Join(err, os.WriteFile(filepath.Join(dir, "config"), config, 0o600),
 		os.WriteFile(filepath.Join(dir, "manifest.json"), []byte(`[{"Config": "config", "Layers": ["layer"]}]`), 0o600))

@@ -14,7 +14,6 @@ import (
 	"path"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/opencontainers/image-spec/specs-go"
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
@@ -193,7 +192,7 @@ func (i *Image) readDockerArchive() error {
 		return err
 	}
 	config.MediaType = oci.MediaTypeImageConfig
-	manifest := oci.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: oci.MediaTypeImageManifest, Config: config, Layers: []oci.Descriptor{}}
+	manifest := oci.Manifest{SchemaVersion: 2, MediaType: oci.MediaTypeImageManifest, Config: config, Layers: []oci.Descriptor{}}
 	for _, name := range list[0].Layers {
 		layer, err := i.addFile(name)
 		if err != nil {

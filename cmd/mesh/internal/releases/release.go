@@ -228,7 +228,7 @@ func PrintWarnings(w io.Writer, release api.Release) {
 
 // PrintFailedJobLog prints the log of the job that failed in a release step.
 func PrintFailedJobLog(ctx context.Context, a *cli.App, client *apiclient.Client, step api.ReleaseStep) {
-	log, err := api.JobLog.Do(ctx, client, api.JobLogIn{JobRunRef: api.JobRunRef{Module: schema.ModuleOf(step.Job), ID: step.Run}})
+	log, err := api.JobLog.Do(ctx, client, api.JobLogIn{Module: schema.ModuleOf(step.Job), ID: step.Run})
 	if err != nil {
 		fmt.Fprintf(a.Stderr, "cannot read the log of %s: %v\n", step.Job, err)
 		return

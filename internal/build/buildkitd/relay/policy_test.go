@@ -26,8 +26,8 @@ func enterTestNetworkNamespace(t *testing.T) {
 		t.Fatal(err)
 	}
 	for address, link := range map[string]netlink.Link{
-		"10.1.0.2/24": &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "uplink"}, PeerName: "router"},
-		"10.2.0.1/24": &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "containers"}},
+		"10.1.0.2/24": &netlink.Veth{Name: "uplink", PeerName: "router"},
+		"10.2.0.1/24": &netlink.Bridge{Name: "containers"},
 	} {
 		parsed, _ := netlink.ParseAddr(address)
 		if err := errors.Join(netlink.LinkAdd(link), netlink.AddrAdd(link, parsed), netlink.LinkSetUp(link)); err != nil {

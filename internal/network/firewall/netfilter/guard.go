@@ -107,7 +107,7 @@ func (c *guardChain) add(match []expr.Any, verdict expr.VerdictKind, target stri
 // chains returns the table's chains, each after those that it refers to.
 func (t GuardTable) chains(g firewall.Guard) []*guardChain {
 	newChain := func(name string, hook *nftables.ChainHook) *guardChain {
-		c := &guardChain{Chain: nftables.Chain{Table: t.table(), Name: name, Hooknum: hook}}
+		c := &guardChain{Table: t.table(), Name: name, Hooknum: hook}
 		if hook != nil {
 			c.Type, c.Priority = nftables.ChainTypeFilter, nftables.ChainPriorityMangle // before the engine translates the destination
 		}

@@ -14,8 +14,6 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
-
-	"github.com/mesh-control/mesh/internal/network/firewall"
 )
 
 // probeTimeout allows for one lost SYN.
@@ -75,7 +73,7 @@ func (c Chain) CheckContainerPath(ctx context.Context, server netip.AddrPort) (e
 	}
 	defer listener.Close()
 	defer func() { err = errors.Join(err, c.Remove(context.WithoutCancel(ctx))) }()
-	if err := c.Allow(ctx, []Destination{{Address: server.Addr(), Port: firewall.Port{Protocol: "tcp", Number: int(server.Port())}}}); err != nil {
+	if err := c.Allow(ctx, []Destination{{Address: server.Addr(), Protocol: "tcp", Number: int(server.Port())}}); err != nil {
 		return err
 	}
 	return onDefaultBridge(func() error {

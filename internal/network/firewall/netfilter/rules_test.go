@@ -64,7 +64,7 @@ func TestRefusedPorts(t *testing.T) {
 
 func TestChainFollowsTheOperatorsRulesAndPrecedesTheDefault(t *testing.T) {
 	const chain = Chain("MESH-1")
-	database := []Destination{{Address: netip.MustParseAddr("10.0.0.5"), Port: firewall.Port{Protocol: "tcp", Number: 5432}}}
+	database := []Destination{{Address: netip.MustParseAddr("10.0.0.5"), Protocol: "tcp", Number: 5432}}
 	interfaces := []string{"eth0", "br-lan", "br-0123456789ab"}
 	rules := chain.rules(interfaces, database)
 	if want := "-A MESH-1 -i br-lan -j RETURN"; rules[0] != want || strings.Contains(rules[1], "RETURN") {

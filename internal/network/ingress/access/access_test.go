@@ -44,7 +44,7 @@ func TestCheckRangesNamesTheEntryAndTheRemedy(t *testing.T) {
 
 func FuzzRangesAgreeWithALinearSearch(f *testing.F) {
 	const list = "10.1.0.0/16 10.0.0.0/8 10.0.0.0/24 192.0.2.7 2001:db8::/32 2001:db8:1::/48 ::/127"
-	for _, address := range strings.Fields("10.0.0.0 10.2.0.1 10.255.255.255 11.0.0.0 9.255.255.255 192.0.2.7 192.0.2.8 2001:db8:2::1 2001:db9:: ::1 ::2 none") {
+	for address := range strings.FieldsSeq("10.0.0.0 10.2.0.1 10.255.255.255 11.0.0.0 9.255.255.255 192.0.2.7 192.0.2.8 2001:db8:2::1 2001:db9:: ::1 ::2 none") {
 		f.Add(list, address)
 		f.Add("0.0.0.0/0", address)
 		f.Add("::/0", address)

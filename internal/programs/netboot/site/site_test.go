@@ -65,7 +65,7 @@ func newRig(t *testing.T) *rig {
 	r := &rig{t: t, epoch: 1, logFile: filepath.Join(t.TempDir(), "log")}
 	_, r.signer, _ = ed25519.GenerateKey(nil)
 	for name, address := range map[string]string{"boot": siteIP + "/24", "other": "198.51.100.1/24"} {
-		link := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name, Flags: net.FlagUp}, PeerName: name + "-peer"}
+		link := &netlink.Veth{Name: name, Flags: net.FlagUp, PeerName: name + "-peer"}
 		if name == "boot" {
 			link.HardwareAddr, _ = net.ParseMAC(ownMAC)
 		}
@@ -166,7 +166,7 @@ func TestSiteRepliesOnlyToPendingMachinesOnItsInterface(t *testing.T) {
 	r := newRig(t)
 	cables := map[string]net.PacketConn{}
 	for _, name := range []string{"boot-peer", "other-peer"} {
-		conn, err := (&net.ListenConfig{Control: (&Site{Config: Config{Interface: name}}).bindToInterface}).ListenPacket(t.Context(), "udp4", ":68")
+		conn, err := (&net.ListenConfig{Control: (&Site{Interface: name}).bindToInterface}).ListenPacket(t.Context(), "udp4", ":68")
 		must(t, err)
 		defer conn.Close()
 		cables[name] = conn
@@ -410,7 +410,7 @@ func TestRamdiskInstallsWhileTheSiteRestartsAtEveryStep(t *testing.T) {
 func FuzzReplyToDHCP(f *testing.F) {
 	f.Add(bootRequest(pendingMAC, iana.EFI_X86_64), false)
 	f.Add(bootRequest(unknownMAC, iana.INTEL_X86PC, dhcpv4.WithMessageType(dhcpv4.MessageTypeRequest)), true)
-	s := &Site{Config: Config{Log: slog.New(slog.DiscardHandler)}}
+	s := &Site{Log: slog.New(slog.DiscardHandler)}
 	s.state.Table.Machines = []netboot.Entry{{MAC: pendingMAC, BootUntil: time.Now().Add(24 * time.Hour)}}
 	f.Fuzz(func(t *testing.T, packet []byte, proxy bool) {
 		reply, _ := s.replyToDHCP(packet, map[bool]int{false: dhcpPort, true: proxyPort}[proxy], func() (net.IP, error) { return net.ParseIP(siteIP), nil })

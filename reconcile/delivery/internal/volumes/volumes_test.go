@@ -55,7 +55,7 @@ func TestReplacedPairsOldAndNewVolumes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var existing []schema.Volume
-			for _, volume := range strings.Fields(tt.existing) {
+			for volume := range strings.FieldsSeq(tt.existing) {
 				names := strings.Split(volume, "+")
 				existing = append(existing, schema.Volume{Name: names[0], OtherNames: new(names[1:])})
 			}

@@ -226,7 +226,7 @@ func (n *node) list(dir string) string {
 
 func testVolume(t *testing.T, target string) {
 	volume := func(name string) command.BackupPart {
-		return command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartVolume, Name: name}}
+		return command.BackupPart{Kind: api.PartVolume, Name: name}
 	}
 	n := newNode(t, target, volume("-files"), volume("missing"))
 	n.write("/volumes/-files/saved", "")
@@ -253,7 +253,7 @@ func testVolume(t *testing.T, target string) {
 }
 
 func testPath(t *testing.T, target string) {
-	n := newNode(t, target, command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartPath}, Path: "/var/lib"})
+	n := newNode(t, target, command.BackupPart{Kind: api.PartPath, Path: "/var/lib"})
 	n.assertFails(command.BackupSave, "contains the host's state")
 	n.in.Parts[0].Path = "/srv/old"
 	n.write("/srv/old/saved", "")
@@ -291,7 +291,7 @@ func testPath(t *testing.T, target string) {
 }
 
 func testDatabase(t *testing.T, target string) {
-	n := newNode(t, target, command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartDatabase, Name: "my-shop"}})
+	n := newNode(t, target, command.BackupPart{Kind: api.PartDatabase, Name: "my-shop"})
 	var err error
 	n.server, err = url.Parse(testenv.Database(t))
 	n.must(err)
@@ -325,7 +325,7 @@ UNION SELECT 'public access' WHERE has_database_privilege('public', 'my-shop', '
 }
 
 func TestKeptNameIsNeverTruncated(t *testing.T) {
-	d := databaseCopier{&task{BackupIn: command.BackupIn{Run: "run"}}, api.BackupPart{Name: strings.Repeat("x", 60)}, "run_2"}
+	d := databaseCopier{&task{Run: "run"}, api.BackupPart{Name: strings.Repeat("x", 60)}, "run_2"}
 	if got, want := d.keptName(), "mesh_reverted_run_2"; got != want {
 		t.Errorf("name = %q, want %q", got, want)
 	}

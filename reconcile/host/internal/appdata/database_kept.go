@@ -11,7 +11,6 @@ import (
 	"strconv"
 
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
 )
@@ -143,7 +142,7 @@ func (r *Runner) dropIfExpired(ctx context.Context, record string) error {
 	if exists(r.pointDirectory(kept.Module, kept.Point)) {
 		return nil
 	}
-	server := r.openDatabase(kept.Module, command.BackupPart{BackupPart: api.BackupPart{Provider: kept.Provider}})
+	server := r.openDatabase(kept.Module, command.BackupPart{Provider: kept.Provider})
 	if _, err := server.psql(ctx, "postgres", dropKeptSQL, "kept="+kept.Name); err != nil {
 		return fmt.Errorf("drop database %s of restore point %s: %w", kept.Name, kept.Point, err)
 	}

@@ -13,7 +13,7 @@ import (
 
 // newUnloadableDatabase returns a node with a database whose dump does not load, and its roles as the provider creates them.
 func newUnloadableDatabase(t *testing.T, name string) *node {
-	n := newNode(t, "", command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartDatabase, Name: name}})
+	n := newNode(t, "", command.BackupPart{Kind: api.PartDatabase, Name: name})
 	var err error
 	n.server, err = url.Parse(testenv.Database(t))
 	n.must(err)

@@ -24,7 +24,7 @@ type databaseStream struct {
 }
 
 func (r *Runner) openDatabase(module string, part command.BackupPart) databaseCopier {
-	return databaseCopier{task: &task{Runner: r, BackupIn: command.BackupIn{Module: module}}, part: part.BackupPart}
+	return databaseCopier{task: &task{Runner: r, Module: module}, part: part.BackupPart}
 }
 
 // ServeDatabase is the program of a [command.TunnelDatabase]. It changes no database, so it can run beside the module's commands.

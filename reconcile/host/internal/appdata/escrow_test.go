@@ -27,7 +27,7 @@ func TestEscrowEncryptsOnlyOwnSecretsToThePinnedKey(t *testing.T) {
 	} {
 		sealed, _ := pki.Seal(public, pki.SealInfo("lab", "n1", pki.KeyFingerprint(public), c.module, c.purpose, "1"), []byte("value"))
 		version := &command.BackupVersion{Recipient: c.recipient, Secrets: map[string]schema.Sealed{"key": sealed}}
-		task := task{Runner: runner, BackupIn: command.BackupIn{Module: "shop", Version: version}}
+		task := task{Runner: runner, Module: "shop", Version: version}
 		escrowed, err := task.escrowSecrets()
 		if err != nil || !strings.Contains(fmt.Sprint(task.notes), c.note) || (len(escrowed) > 0) != (c.note == "") {
 			t.Fatalf("%+v: got %d copies, the notes %q and the error %v; want either a copy or the note", c, len(escrowed), task.notes, err)

@@ -11,7 +11,7 @@ import (
 )
 
 func testExtensions(t *testing.T, target string) {
-	n := newNode(t, target, command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartDatabase, Name: "stores"}})
+	n := newNode(t, target, command.BackupPart{Kind: api.PartDatabase, Name: "stores"})
 	n.in.Run = "other" // the server is shared
 	var err error
 	n.server, err = url.Parse(testenv.Database(t))

@@ -28,7 +28,7 @@ type importNode struct {
 }
 
 func newImportNode(t *testing.T, name string) importNode {
-	n := importNode{newNode(t, "", command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartDatabase, Name: name, Provider: "postgres"}}), name}
+	n := importNode{newNode(t, "", command.BackupPart{Kind: api.PartDatabase, Name: name, Provider: "postgres"}), name}
 	var err error
 	n.server, err = url.Parse(testenv.Database(t))
 	n.must(err)

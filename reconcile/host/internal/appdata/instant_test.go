@@ -15,7 +15,7 @@ import (
 )
 
 func volumePart(name string) command.BackupPart {
-	return command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartVolume, Name: name}}
+	return command.BackupPart{Kind: api.PartVolume, Name: name}
 }
 
 func (n *node) wantContent(name, want string) {

@@ -128,7 +128,7 @@ func TestEraseInterruptsOnlyTheCommandOnItsPoint(t *testing.T) {
 
 func TestDamagedDumpOfARestorePointIsRefused(t *testing.T) {
 	n := newNode(t, "")
-	point, dir := task{Runner: n.runner, BackupIn: command.BackupIn{Module: "shop", Point: "p"}}, n.runner.pointDirectory("shop", "p")
+	point, dir := task{Runner: n.runner, Module: "shop", Point: "p"}, n.runner.pointDirectory("shop", "p")
 	n.must(os.MkdirAll(dir, 0o700))
 	part, err := point.saveStream(t.Context(), api.BackupPart{Kind: api.PartDatabase}, func(_ context.Context, w io.Writer) error {
 		_, err := io.WriteString(w, "rows")

@@ -15,7 +15,7 @@ import (
 
 // newStagedNode returns a node that has downloaded a backup of /srv/app. path is the module's name for that directory.
 func newStagedNode(t *testing.T, path string) *node {
-	n := newNode(t, t.TempDir(), command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartPath}, Path: path})
+	n := newNode(t, t.TempDir(), command.BackupPart{Kind: api.PartPath, Path: path})
 	n.write("/srv/app/present", "")
 	n.write("/srv/.mesh-restore-run_0/restored/saved", "")
 	return n

@@ -12,7 +12,7 @@ import (
 )
 
 func testSearchPathAndSettings(t *testing.T, target string) {
-	n := newNode(t, target, command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartDatabase, Name: "people"}})
+	n := newNode(t, target, command.BackupPart{Kind: api.PartDatabase, Name: "people"})
 	var err error
 	n.server, err = url.Parse(testenv.Database(t))
 	n.must(err)

@@ -40,7 +40,7 @@ func TestSQLiteCheckTellsDamageFromAMissingCollation(t *testing.T) {
 }
 
 func TestTrialWithoutRoomIsSkippedAndLeavesNothing(t *testing.T) {
-	n := newNode(t, t.TempDir(), command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartVolume, Name: "files", Bytes: 1 << 60}})
+	n := newNode(t, t.TempDir(), command.BackupPart{Kind: api.PartVolume, Name: "files", Bytes: 1 << 60})
 	out, err := (&task{Runner: n.runner, BackupIn: n.in}).tryParts(t.Context())
 	n.must(err)
 	if left, _ := os.ReadDir(n.runner.StagingDir); len(out.Skipped) != 1 || len(out.Failed) > 0 || len(left) > 0 {

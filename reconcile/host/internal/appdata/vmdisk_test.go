@@ -25,7 +25,7 @@ func (n vmNode) Exec(context.Context, string, []string, io.Reader, io.Writer) er
 func TestVMBackupNeverReadsAChangingDisk(t *testing.T) {
 	t.Parallel()
 	const dir = "/volumes/vm.vm"
-	n := newNode(t, t.TempDir(), command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartVolume, Name: "vm.vm"}})
+	n := newNode(t, t.TempDir(), command.BackupPart{Kind: api.PartVolume, Name: "vm.vm"})
 	n.do(command.BackupPrepare)
 	stopped := func() error { return command.Refuse(command.NotRunning, "stopped") }
 	running := func() error {

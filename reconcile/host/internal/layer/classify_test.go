@@ -109,7 +109,7 @@ func TestFindDataIgnoresWhatEachStartWrites(t *testing.T) {
 		"a database after a restart": {engine.Change{Path: "/app/a.db", Added: true, Size: 10, Modified: later}, later, true},
 		"an upload with an old time": {engine.Change{Path: "/app/a.jpg", Added: true, Size: 10, Modified: created.Add(-time.Hour)}, created, true},
 	} {
-		survey := Survey{Layer: engine.Layer{Created: created, Changes: []engine.Change{c.change}}, Startup: startup, Started: c.started}
+		survey := Survey{Created: created, Changes: []engine.Change{c.change}, Startup: startup, Started: c.started}
 		if got := describeData(survey); (got != "") != c.isData {
 			t.Errorf("%s: data = %q, want some: %t", name, got, c.isData)
 		}

@@ -190,7 +190,7 @@ func TestAFloodEvictsOnlyItsOwnModule(t *testing.T) {
 	if n.want(Query{}, "first|last", "last").Dropped.IsZero() {
 		t.Error("the dropped lines are not reported")
 	}
-	for _, found := range []Result{n.want(Query{Resource: quiet.Resource}, "", "first"), n.want(Query{Period: Period{From: n.now}}, "", "last")} {
+	for _, found := range []Result{n.want(Query{Resource: quiet.Resource}, "", "first"), n.want(Query{From: n.now}, "", "last")} {
 		if !found.Dropped.IsZero() {
 			t.Errorf("dropped = %v, want none for a complete result", found.Dropped)
 		}

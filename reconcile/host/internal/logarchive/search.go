@@ -62,7 +62,7 @@ type containerSegment struct {
 // stored lines as well as the error.
 func (a *Archive) Search(ctx context.Context, q Query) (_ Result, err error) {
 	m := a.moduleOf(q.Resource)
-	s := search{Query: q, config: a.config, Result: Result{Positions: map[string]Position{}}}
+	s := search{Query: q, config: a.config, Positions: map[string]Position{}}
 	segments := s.readIndexes(m)
 	for _, c := range q.Existing {
 		err = errors.Join(err, s.searchEngine(ctx, &c))

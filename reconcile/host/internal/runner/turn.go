@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 )
@@ -63,9 +64,7 @@ func (t *Turn) Reach(stage Stage) {
 // SetReady announces the results for some resources, by ID.
 func (t *Turn) SetReady(results map[string]Readiness) {
 	t.announce(func() {
-		for id, result := range results {
-			t.runner.resources[id] = result
-		}
+		maps.Copy(t.runner.resources, results)
 	})
 }
 

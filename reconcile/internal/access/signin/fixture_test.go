@@ -77,11 +77,11 @@ func newOIDCMesh(t *testing.T) *mesh {
 }
 
 func providerSettings(idp *testidp.Provider) api.OIDCSetIn {
-	return api.OIDCSetIn{OIDCProvider: api.OIDCProvider{Issuer: idp.URL, ClientID: testidp.ClientID, CA: idp.CA}, ClientSecret: testidp.ClientSecret}
+	return api.OIDCSetIn{Issuer: idp.URL, ClientID: testidp.ClientID, CA: idp.CA, ClientSecret: testidp.ClientSecret}
 }
 
 func mapping(group, role, scope string) api.GroupMapping {
-	return api.GroupMapping{Group: group, Grant: api.Grant{Role: role, Scope: scope}}
+	return api.GroupMapping{Group: group, Role: role, Scope: scope}
 }
 
 func alice(groups ...string) testidp.Claims {

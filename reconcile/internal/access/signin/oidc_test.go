@@ -281,7 +281,7 @@ func TestSignInSettingsCannotRaisePermissions(t *testing.T) {
 
 	// Even an administrator cannot obtain a credential or a role that outlasts the provider's decision.
 	m.signInByOIDC(alice("root"))
-	grant := api.OperatorGrantIn{Name: aliceName, Grant: api.Grant{Role: "admin"}}
+	grant := api.OperatorGrantIn{Name: aliceName, Role: "admin"}
 	wantError(t, try(m, aliceName, api.SignInLink, api.SignInLinkIn{}), api.CodeForbidden, "no operator token")
 	wantError(t, try(m, aliceName, api.OperatorRenew, api.OperatorTokenIn{Name: aliceName}), api.CodeConflict, "signs in with OIDC")
 	wantError(t, try(m, aliceName, api.OperatorGrant, grant), api.CodeConflict, "mesh oidc grant")

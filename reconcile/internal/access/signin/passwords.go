@@ -32,7 +32,7 @@ type account struct {
 
 // readAccount returns an account with an empty hash if the operator is unknown or expired, or has no password.
 func (s *Service) readAccount(ctx context.Context, operator string) (account, error) {
-	a := account{principal: principal{operator: operator}, password: emptyHash()}
+	a := account{operator: operator, password: emptyHash()}
 	err := s.host.Store.QueryRow(ctx, `
 SELECT o.token_sha256, o.expires, p.salt, p.hash, p.memory_kib, p.passes, p.invited_by
 FROM mesh.signin_passwords p JOIN mesh.operators o ON (o.name, o.token_sha256) = (p.operator, p.operator_token)

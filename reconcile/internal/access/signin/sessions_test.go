@@ -124,7 +124,7 @@ func TestRoleChangesApplyToOpenSessions(t *testing.T) {
 	m.addOperator("bob", "viewer", 0)
 	b := m.signInByLink("bob")
 	b.wantMayDeploy("shop", false)
-	grant := api.OperatorGrantIn{Name: "bob", Grant: api.Grant{Role: "deployer", Scope: "module/shop"}}
+	grant := api.OperatorGrantIn{Name: "bob", Role: "deployer", Scope: "module/shop"}
 	must(m, api.OperatorGrant, grant)
 	b.wantMayDeploy("shop", true)
 	b.wantMayDeploy("billing", false)

@@ -320,7 +320,7 @@ func TestDegradedClusterIsNeitherRestartedNorShrunk(t *testing.T) {
 func TestRestoreIsRevertedThroughAnotherMember(t *testing.T) {
 	m := newClusterMesh(t)
 	m.serving, m.broken, m.log = false, "restore.swap", nil
-	run := do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop"}})
+	run := do(m, api.BackupRestore, api.RestoreIn{Module: "shop"})
 	m.untilLogged("n2 restore.swap")
 	m.setFault("n2", poweredOff)
 	if run = m.finish(run); run.State != api.RunFailed || !slices.Contains(m.log, "n3 restore.revert") {
@@ -345,8 +345,8 @@ func TestLongLostClusterIsRestoredElsewhere(t *testing.T) {
 	for _, node := range []string{"n2", "n3", "n4"} {
 		m.loseNode(node)
 	}
-	wantError(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop"}}, "no member of postgres-cluster is reachable")
-	run := m.finish(do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", Provider: "postgres@n1"}}))
+	wantError(m, api.BackupRestore, api.RestoreIn{Module: "shop"}, "no member of postgres-cluster is reachable")
+	run := m.finish(do(m, api.BackupRestore, api.RestoreIn{Module: "shop", Provider: "postgres@n1"}))
 	if run.State != api.RunSucceeded {
 		t.Fatalf("the restore %s: %s", run.State, run.Message)
 	}

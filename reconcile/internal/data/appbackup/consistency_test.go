@@ -21,7 +21,7 @@ func TestInconsistentBackupIsReportedUntilThePauseIsOff(t *testing.T) {
 	n1.live = api.LivePauseExpired
 	warning := "the files of backup " + backUp(10).ID + " from n1 may be inconsistent, because the pause reached its limit"
 	m.wantFindings("backup.inconsistent: shop: " + warning)
-	if plan := do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", DryRun: true}}); plan.Message != warning {
+	if plan := do(m, api.BackupRestore, api.RestoreIn{Module: "shop", DryRun: true}); plan.Message != warning {
 		t.Errorf("warning of the restore = %q, want %q", plan.Message, warning)
 	}
 	policy := nightly

@@ -25,7 +25,7 @@ func TestUploadGoesOnlyWhereDataLasts(t *testing.T) {
 		":/": lost, ":/database": lost, ":/data/../etc": lost, ":/cache": lost, ":/public": lost, "web:/data/tmp/a": lost, "web:/spool": lost,
 	} {
 		resource, path, _ := strings.Cut(destination, ":")
-		grant, err := locateCopy(api.TunnelCopyIn{Target: api.Target{Module: "shop", Resource: resource}, Path: path, Upload: true}, manifest, data)
+		grant, err := locateCopy(api.TunnelCopyIn{Module: "shop", Resource: resource, Path: path, Upload: true}, manifest, data)
 		got := fmt.Sprint(err)
 		if c := grant.Copy; err == nil {
 			got = fmt.Sprintln(grant.Resource, c.Volume+c.Source, c.Within, c.Covered)

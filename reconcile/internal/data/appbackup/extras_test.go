@@ -40,7 +40,7 @@ func TestExtraDatabaseIsNeverOmittedSilently(t *testing.T) {
 	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunFailed, "shop__queue has disappeared", "--allow-empty")
 	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop", AllowEmpty: true}).Runs[0], api.RunSucceeded)
 
-	plan := do(m, api.BackupImport, api.DatabaseImportIn{DatabaseRef: api.DatabaseRef{Module: "shop", Extra: "queue"}, DryRun: true})
+	plan := do(m, api.BackupImport, api.DatabaseImportIn{Module: "shop", Extra: "queue", DryRun: true})
 	for _, want := range []string{"back up database shop to a restore point", "replace database shop__queue on"} {
 		if !strings.Contains(fmt.Sprint(plan.Steps), want) {
 			t.Errorf("steps of an import = %v, want %q", plan.Steps, want)
@@ -51,7 +51,7 @@ func TestExtraDatabaseIsNeverOmittedSilently(t *testing.T) {
 		next.Requires = append(next.Requires, schema.Requirement{Name: "mysql", Optional: true, Databases: &[]string{"queue"}})
 	}))
 	m.release(api.ReleaseIn{Module: "shop"})
-	rolledBack := command.BackupPart{BackupPart: api.BackupPart{Provider: "mesh-mysql"}, Tool: "/mesh-mysql"}
+	rolledBack := command.BackupPart{Provider: "mesh-mysql", Tool: "/mesh-mysql"}
 	err := checkSavesExtras(t.Context(), m.Store, "shop", step{Action: command.BackupSave.Name, Node: "n2"}, rolledBack)
 	if !strings.Contains(fmt.Sprint(err), "too old to save extra databases") {
 		t.Errorf("save with an older provider: err = %v, want a refusal", err)

@@ -20,7 +20,7 @@ func TestRestoreFromAnotherModule(t *testing.T) {
 	m.record(application("staging", "1", withVolume))
 	m.assignAndDeploy(api.AssignIn{Module: "staging"}, "n4")
 	into := func(module string) api.RestoreIn {
-		return api.RestoreIn{MoveIn: api.MoveIn{Module: module}, FromModule: "shop"}
+		return api.RestoreIn{Module: module, FromModule: "shop"}
 	}
 	wantError(m, api.BackupRestore, into("worker"), "no place") // it shares the database of shop
 	wantError(m, api.BackupRestore, into("unknown"), "not deployed")
@@ -61,7 +61,7 @@ func TestRestoreFromAnotherModuleMatchesPathsAndSparesSharedOnes(t *testing.T) {
 	m.check(err)
 	for name, want := range map[string]string{"/srv/shop/data": "replace path /srv/staging/data", "/srv/common": "shop also uses"} {
 		backup := api.DataBackup{Parts: []api.BackupPart{{Kind: api.PartPath, Name: name, Node: "n1"}}}
-		got := fmt.Sprint(p.planFromModule(t.Context(), api.RestoreIn{MoveIn: api.MoveIn{Module: "staging"}, FromModule: "shop"}, backup))
+		got := fmt.Sprint(p.planFromModule(t.Context(), api.RestoreIn{Module: "staging", FromModule: "shop"}, backup))
 		if !strings.Contains(got, want) {
 			t.Errorf("plan for %s = %s, want %q", name, got, want)
 		}
@@ -79,7 +79,7 @@ func TestRenamedModuleGetsTheSecretsOfItsData(t *testing.T) {
 			t.Errorf("%s, store runs with %+v, want the secrets of %+v", when, got, want)
 		}
 	}
-	in := api.RestoreIn{MoveIn: api.MoveIn{Module: "store"}, FromModule: "shop"}
+	in := api.RestoreIn{Module: "store", FromModule: "shop"}
 	m.wantEnd(do(m, api.BackupRestore, in), api.RunSucceeded, "if shop encrypted data with own or shared, add --with-secrets")
 	wantSecrets("after a copy of the data", original)
 
@@ -100,6 +100,6 @@ func TestRenamedModuleGetsTheSecretsOfItsData(t *testing.T) {
 	wantSecrets("after a failed restore", original)
 	run := m.wantEnd(do(m, api.BackupRestore, in), api.RunSucceeded)
 	wantSecrets("after the restore", m.shopOn("n1"))
-	m.wantEnd(do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "store"}, Backup: run.RestorePoint}), api.RunSucceeded)
+	m.wantEnd(do(m, api.BackupRestore, api.RestoreIn{Module: "store", Backup: run.RestorePoint}), api.RunSucceeded)
 	wantSecrets("after the undo", original)
 }

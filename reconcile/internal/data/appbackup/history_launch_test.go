@@ -12,7 +12,7 @@ import (
 )
 
 func (h *session) setConfig(a history.Action) error {
-	in := api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: a.Module}, Set: map[string]string{"SET_AT": strconv.Itoa(len(h.writes))}, Plain: true}
+	in := api.ConfigChangeIn{Module: a.Module, Set: map[string]string{"SET_AT": strconv.Itoa(len(h.writes))}, Plain: true}
 	if err := try(h, api.ConfigChange, in); err != nil {
 		return err
 	}

@@ -248,10 +248,10 @@ var operations = map[string]func(*session, history.Action) error{
 		return try(h, api.BackupMove, api.MoveIn{Module: a.Module, From: h.firstReplica(a.Module), To: a.Node, Provider: h.chooseProvider(a)})
 	},
 	"restore": func(h *session, a history.Action) error {
-		return try(h, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: a.Module}})
+		return try(h, api.BackupRestore, api.RestoreIn{Module: a.Module})
 	},
 	"restore elsewhere": func(h *session, a history.Action) error {
-		return try(h, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: a.Module, To: a.Node, Provider: h.chooseProvider(a)}})
+		return try(h, api.BackupRestore, api.RestoreIn{Module: a.Module, To: a.Node, Provider: h.chooseProvider(a)})
 	},
 }
 
@@ -349,7 +349,7 @@ func (h *session) recover() {
 		if errors.As(h.setStopped(module, false), &refusal) && strings.Contains(refusal.Remedy, "mesh backup restore") {
 			h.note("  %s", refusal.Message)
 			h.finish(do(h.mesh, api.BackupScan, api.BackupModuleIn{Module: module})) // as the CLI does
-			h.must("restore", try(h, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: module}}))
+			h.must("restore", try(h, api.BackupRestore, api.RestoreIn{Module: module}))
 			h.wait()
 			h.must("start", h.setStopped(module, false))
 		}

@@ -10,7 +10,7 @@ import (
 func TestImportIsARestoreWithAPointAndNeedsNoTarget(t *testing.T) {
 	m := newMesh(t)
 	do(m, api.BackupTargetRemove, api.None{})
-	in := api.DatabaseImportIn{DatabaseRef: api.DatabaseRef{Module: "worker"}, Upload: api.DumpUpload{ID: "dump", Node: "n1"}}
+	in := api.DatabaseImportIn{Module: "worker", Upload: api.DumpUpload{ID: "dump", Node: "n1"}}
 	wantError(m, api.BackupImport, in, "run the command for shop")
 	in.Module = "shop"
 	wantError(m, api.BackupImport, in, "no longer has the database")
@@ -39,7 +39,7 @@ func TestLongImportIntoAClusterUsesTheMemberThatHasTheDump(t *testing.T) {
 	m := newClusterMesh(t)
 	m.snapshots["dump"] = []int{}
 	for _, member := range []string{"n3", "n4"} {
-		run := do(m, api.BackupImport, api.DatabaseImportIn{DatabaseRef: api.DatabaseRef{Module: "shop"}, Upload: api.DumpUpload{ID: "dump", Node: member}})
+		run := do(m, api.BackupImport, api.DatabaseImportIn{Module: "shop", Upload: api.DumpUpload{ID: "dump", Node: member}})
 		m.log = nil
 		m.untilLogged(member + " restore.stage")
 		do(m, api.BackupCancel, api.BackupModuleIn{Module: "shop"})

@@ -213,7 +213,7 @@ func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, 
 
 func (s *service) startMove(ctx context.Context, c *extension.MethodContext, in api.MoveIn) (api.BackupRun, error) {
 	r := newRun(c.Context, in.Module, api.RunMove, c.Caller.Name)
-	r.Request = &request{RestoreIn: api.RestoreIn{MoveIn: in}}
+	r.Request = &request{MoveIn: in}
 	return s.startChange(ctx, c, r)
 }
 

@@ -41,7 +41,7 @@ SELECT ARRAY(SELECT 'the ' || kind || ' of ' || module FROM mesh.backup_runs WHE
 
 // ResealVersions keeps the secrets in backups and restore points usable on a node that gets a new key.
 func ResealVersions(ctx context.Context, tx pgx.Tx, store *secrets.Secrets, change moduleversion.KeyChange) error {
-	s := &service{Config: Config{Secrets: store}}
+	s := &service{Secrets: store}
 	var versions []struct{ Module, ID string }
 	if err := tx.QueryRow(ctx, `SELECT jsonb_agg(jsonb_build_object('module', module, 'id', id)) FROM mesh.backup_versions`).Scan(&versions); err != nil {
 		return fmt.Errorf("list the versions of backups: %w", err)

@@ -64,7 +64,7 @@ func TestRollbackThatKeepsTheConfigNamesThePointAfterItsBuild(t *testing.T) {
 	}
 	points, err := readPoints(t.Context(), m.Store, "shop")
 	m.check(err)
-	do(m, api.ConfigChange, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: "shop"}, Set: map[string]string{"TITLE": "new"}, Plain: true})
+	do(m, api.ConfigChange, api.ConfigChangeIn{Module: "shop", Set: map[string]string{"TITLE": "new"}, Plain: true})
 	m.release(deployShop)
 	m.wantPlanWarning(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback, KeepConfig: true}, "before shop v3: "+points[0].Undo)
 }

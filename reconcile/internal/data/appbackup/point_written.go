@@ -60,7 +60,7 @@ func addWrittenPoint(ctx context.Context, c *extension.Context, tx pgx.Tx, node 
 		return eraseOnNodes(ctx, c, tx, command.ErasePointIn{Module: saved.Module, Point: saved.ID}, []string{node}, "the controller")
 	}
 	point := api.RestorePoint{
-		DataBackup: api.DataBackup{ID: saved.ID, Time: saved.Time}, Reason: saved.Reason(), Expires: saved.Time.Add(command.RestorePointLifetime),
+		ID: saved.ID, Time: saved.Time, Reason: saved.Reason(), Expires: saved.Time.Add(command.RestorePointLifetime),
 		Undo: "mesh backup restore " + saved.Module + " " + saved.ID, Ignored: saved.Ignored || saved.IsStartupFile(),
 	}
 	for i, p := range saved.Paths {

@@ -151,7 +151,7 @@ func (r *run) splitPoints(in restorepoint.Request) (points []api.RestorePoint) {
 			id = fmt.Sprintf("%s-%d", r.ID, len(points))
 		}
 		points = append(points, api.RestorePoint{
-			DataBackup: api.DataBackup{ID: id, Parts: parts}, Reason: in.Reason, Routine: r.isRoutine(), Leftover: leftover,
+			ID: id, Parts: parts, Reason: in.Reason, Routine: r.isRoutine(), Leftover: leftover,
 			Undo: "mesh backup restore " + r.Module + " " + id + flags,
 		})
 	}

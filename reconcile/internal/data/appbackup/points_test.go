@@ -9,7 +9,7 @@ import (
 )
 
 func restoreOf(backup string) api.RestoreIn {
-	return api.RestoreIn{MoveIn: api.MoveIn{Module: "shop"}, Backup: backup}
+	return api.RestoreIn{Module: "shop", Backup: backup}
 }
 
 func TestRestorePointUndoesARestoreWithoutATarget(t *testing.T) {

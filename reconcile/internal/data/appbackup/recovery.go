@@ -46,7 +46,7 @@ func saveRecovery(ctx context.Context, tx pgx.Tx, r *recovery.Progress) error {
 func isRecovery(in api.RestoreIn) bool { return in.Module == api.MeshBackups && in.From != "" }
 
 func validateRecovery(in api.RestoreIn) error {
-	if in != (api.RestoreIn{MoveIn: api.MoveIn{Module: in.Module, From: in.From, Secrets: in.Secrets}}) {
+	if in != (api.RestoreIn{Module: in.Module, From: in.From, Secrets: in.Secrets}) {
 		return errors.New("a recovery takes only the lost nodes; use mesh-genesis restore --from TARGET")
 	}
 	return nil

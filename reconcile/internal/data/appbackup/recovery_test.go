@@ -49,7 +49,7 @@ func (m *mesh) wipe(node string) {
 }
 
 func recoverLost(nodes string) api.RestoreIn {
-	return api.RestoreIn{MoveIn: api.MoveIn{Module: api.MeshBackups, From: nodes}}
+	return api.RestoreIn{Module: api.MeshBackups, From: nodes}
 }
 
 // wantRecovery lets the recovery go as far as it can, and checks that it has a step with each of the prefixes.

@@ -16,7 +16,7 @@ const untilStart = "n2 restore.stage, n1 restore.stage, n1 stop shop, n3 stop wo
 
 // restore requests no restore point, whose steps have their own tests.
 func restore(to, only string) api.RestoreIn {
-	return api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", To: to}, Only: only, NoBackup: true}
+	return api.RestoreIn{Module: "shop", To: to, Only: only, NoBackup: true}
 }
 
 // kept returns the part of a run's message that names data which it has renamed.

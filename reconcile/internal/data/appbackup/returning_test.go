@@ -82,7 +82,7 @@ func wantRemedy(t *testing.T, err error, suffix string) {
 func TestMoveDoesNotReplaceACopyThatIsNewerThanTheRestoredBackup(t *testing.T) {
 	m := newMesh(t)
 	m.backUp()
-	m.wantEnd(do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", To: "n4", Provider: "postgres@n4"}}), api.RunSucceeded)
+	m.wantEnd(do(m, api.BackupRestore, api.RestoreIn{Module: "shop", To: "n4", Provider: "postgres@n4"}), api.RunSucceeded)
 	m.wantLaterUse(api.LaterUseBeforeRestore, api.LaterUseBeforeRestore)
 	_, err := api.BackupMove.Do(t.Context(), m, api.MoveIn{Module: "shop", To: "n1"})
 	wantRemedy(t, err, "mesh volume rm shop/files --node n1")
@@ -95,7 +95,7 @@ func TestNodeThatReturnsRightAfterARestoreMayHaveWrites(t *testing.T) {
 	m.backUp()
 	m.setFault("n2", cutOff)
 	m.skip(time.Minute)
-	do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", Provider: "postgres@n4"}, Only: api.OnlyDatabase})
+	do(m, api.BackupRestore, api.RestoreIn{Module: "shop", Provider: "postgres@n4", Only: api.OnlyDatabase})
 	m.tick()
 	m.setFault("n2", "")
 	m.settle()
@@ -155,7 +155,7 @@ func TestRestoreSucceedsAlthoughOneReplicaIsOnTheLostNode(t *testing.T) {
 	m.finish(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
 	m.setFault("n2", poweredOff)
 	m.skip(time.Minute)
-	run := m.finish(do(m, api.BackupRestore, api.RestoreIn{MoveIn: api.MoveIn{Module: "shop", Provider: "postgres@n4"}}))
+	run := m.finish(do(m, api.BackupRestore, api.RestoreIn{Module: "shop", Provider: "postgres@n4"}))
 	failed := slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepFailed })
 	if failed || run.State != api.RunSucceeded || !strings.Contains(run.Message, "the replica on n2 starts when that node returns") {
 		t.Errorf("run = %+v, want a success with a note about n2", run)

@@ -100,7 +100,7 @@ func TestCostlyBackupsGoLessOften(t *testing.T) {
 		{"at least daily", 5 * time.Hour, time.Minute, 24 * time.Hour},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			last := &run{progress: progress{LongestPause: c.pause.Milliseconds()}}
+			last := &run{LongestPause: c.pause.Milliseconds()}
 			last.Ended = last.Started.Add(c.duration)
 			if got := backupInterval(last, time.Time{}); got != c.want {
 				t.Errorf("interval = %s, want %s", got, c.want)

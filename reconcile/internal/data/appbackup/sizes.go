@@ -72,7 +72,7 @@ FROM mesh.commands WHERE node = $1 AND key = ANY($2) AND key <> ''`, s.host(), k
 		return out.Parts, nil
 	}
 	return out.Parts, c.Transact(ctx, func(tx pgx.Tx) error {
-		parts, err := runner{run: &run{BackupRun: api.BackupRun{Module: module}}}.resolveParts(ctx, tx, s)
+		parts, err := runner{run: &run{Module: module}}.resolveParts(ctx, tx, s)
 		if err != nil {
 			return err
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/schema"
@@ -32,7 +31,7 @@ func newVersionedMesh(t *testing.T) (m *mesh, backup string) {
 	m = newEmptyMesh(t)
 	m.record(application("shop", "1", withVolume, withJobs, withSecrets))
 	m.setColour("red")
-	do(m, api.RouteProtect, api.RouteProtectIn{RouteSelector: api.RouteSelector{Target: "shop"}, User: "team", Password: "a long password"})
+	do(m, api.RouteProtect, api.RouteProtectIn{Target: "shop", User: "team", Password: "a long password"})
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
 		return inventory.AddDomain(ctx, m.Context(), tx, shopDomain)
 	})
@@ -41,7 +40,7 @@ func newVersionedMesh(t *testing.T) (m *mesh, backup string) {
 }
 
 func (m *mesh) setColour(colour string) {
-	do(m, api.ConfigChange, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: "shop"}, Set: map[string]string{"COLOUR": colour}, Plain: true})
+	do(m, api.ConfigChange, api.ConfigChangeIn{Module: "shop", Set: map[string]string{"COLOUR": colour}, Plain: true})
 }
 
 // shopVersion is what a replica runs with.
@@ -205,11 +204,11 @@ func TestBackupWithoutItsSecretsIsReportedAndExpiresNothing(t *testing.T) {
 
 func TestRestoreWithVersionKeepsADirectoryThatItsPointLacks(t *testing.T) {
 	swap := step{Action: command.RestoreSwap.Name, Node: "n1", Parts: []api.BackupPart{{Kind: api.PartPath, Name: "/srv/old"}}}
-	r := &run{BackupRun: api.BackupRun{Module: "shop"}, progress: progress{Request: &request{}, Plan: []step{swap}}}
+	r := &run{Module: "shop", Request: &request{}, Plan: []step{swap}}
 	for deployed, want := range map[string]bool{"/srv/old": false, "/srv/new": true} {
 		manifest := application("shop", "2")
 		manifest.Resources[0].Mounts = []schema.Mount{{Source: deployed, Target: "/data"}}
-		p := planner{Survey: survey.Survey{Deployed: map[string]map[string]schema.Manifest{"shop": {"n1": manifest}}}}
+		p := planner{Deployed: map[string]map[string]schema.Manifest{"shop": {"n1": manifest}}}
 		if got := p.replacesUnsavedPath(r); got != want {
 			t.Errorf("with %s deployed, replacesUnsavedPath = %t, want %t", deployed, got, want)
 		}

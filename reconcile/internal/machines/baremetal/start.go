@@ -24,7 +24,7 @@ const operationPrefix = "machine-"
 // newOperation returns an operation at its first step, which passes at once if there is no batch.
 func newOperation(kind, by string) operation {
 	id := operationPrefix + strings.ToLower(rand.Text()[:12])
-	return operation{MachineOperation: api.MachineOperation{ID: id, Kind: kind, By: by, Step: api.MachineStepApproval}}
+	return operation{ID: id, Kind: kind, By: by, Step: api.MachineStepApproval}
 }
 
 // prepare gives a machine its own copy of an operation, if the machine may be restarted and the disks erased.

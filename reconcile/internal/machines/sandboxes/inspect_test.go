@@ -20,7 +20,7 @@ func (m *mesh) pool() api.SandboxPool {
 
 func (m *mesh) wantConsoles(module, sandbox, want string) {
 	m.t.Helper()
-	if got := fmt.Sprint(FindConsoles(m.t.Context(), m.Store, api.ResourceLogsIn{Target: api.Target{Module: module}, Sandbox: sandbox})); !strings.Contains(got, want) {
+	if got := fmt.Sprint(FindConsoles(m.t.Context(), m.Store, api.ResourceLogsIn{Module: module, Sandbox: sandbox})); !strings.Contains(got, want) {
 		m.t.Errorf("consoles of %s %s = %s, want %s", module, sandbox, got, want)
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func entry(id, path string, removed bool) Entry {
-	return Entry{RouteSelector: api.RouteSelector{Target: "shop", Path: path}, ID: id, Removed: removed}
+	return Entry{Target: "shop", Path: path, ID: id, Removed: removed}
 }
 
 // pendingSet has a deployed password and list. The password has been removed since, and the list replaced and overridden.
@@ -20,7 +20,7 @@ func pendingSet() Set {
 		Entries: []Entry{
 			entry("from-admin", "/admin", false), entry("auth-new", "/admin", false),
 			entry("from-loose", "", false), entry("from-strict", "", true), entry("id-old", "", true),
-			{RouteSelector: api.RouteSelector{Target: "https://git.test/shop", Previews: true}, ID: "id-previews"},
+			{Target: "https://git.test/shop", Previews: true, ID: "id-previews"},
 		},
 		Deployed: map[string][]string{"shop": {"from-strict", "id-old"}},
 	}

@@ -93,7 +93,7 @@ func (s *meshState) readExposed(ctx context.Context, q extension.Queryer) (err e
 }
 
 func (s *meshState) serviceRoute(service, host string) control.MeshRoute {
-	route := control.MeshRoute{Route: control.Route{Host: host, Path: services[service].path}, Module: services[service].module, Nodes: []string{}}
+	route := control.MeshRoute{Host: host, Path: services[service].path, Module: services[service].module, Nodes: []string{}}
 	for _, c := range s.controllers {
 		if service != api.ServiceHooks || c.cataloguePort != "" {
 			route.Nodes = append(route.Nodes, c.node)

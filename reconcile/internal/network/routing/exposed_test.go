@@ -215,9 +215,9 @@ func TestLongDashboardThroughIngressWithACME(t *testing.T) {
 
 	t.Log("the OIDC provider redirects to the ingress")
 	reconciletest.Do(m.Mesh, api.OIDCSet, api.OIDCSetIn{
-		OIDCProvider: api.OIDCProvider{Issuer: idp.URL, ClientID: testidp.ClientID, CA: idp.CA}, ClientSecret: testidp.ClientSecret,
+		Issuer: idp.URL, ClientID: testidp.ClientID, CA: idp.CA, ClientSecret: testidp.ClientSecret,
 	})
-	reconciletest.Do(m.Mesh, api.GroupGrant, api.GroupMapping{Group: "staff", Grant: api.Grant{Role: "viewer"}})
+	reconciletest.Do(m.Mesh, api.GroupGrant, api.GroupMapping{Group: "staff", Role: "viewer"})
 	idp.User = testidp.Claims{"sub": "1", "email": "alice@example.test", "groups": []string{"staff"}}
 	v.want(http.StatusOK, "newcomer", v.request("GET", origin+"/signin/oidc?next="+url.QueryEscape("/nodes"), ""))
 
@@ -343,7 +343,7 @@ func TestOnlyExposedServicesAreServed(t *testing.T) {
 	v.want(http.StatusUnauthorized, "", v.request("POST", origin+api.NodeList.Path(), "{}"))
 
 	t.Log("an upgraded connection passes, and does not delay the controller's shutdown")
-	exec := string(must(json.Marshal(api.TunnelExecIn{Target: api.Target{Module: "shop"}, Command: []string{"sh"}})))
+	exec := string(must(json.Marshal(api.TunnelExecIn{Module: "shop", Command: []string{"sh"}})))
 	conn, refusal, err := stream.Dial(v.transport, v.request("POST", origin+api.TunnelExec.Path(), exec, "Authorization", "Bearer "+token))
 	if refusal != nil {
 		err = errors.Join(errors.New(string(must(io.ReadAll(refusal.Body)))), refusal.Body.Close())

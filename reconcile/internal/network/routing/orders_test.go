@@ -25,7 +25,7 @@ func TestOrderWaitsUntilAnIngressKnowsTheAccount(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := meshState{
 				now: now, digest: "new", ingresses: c.ingresses, account: account{settings: &api.ACME{}, thumbprint: "new"},
-				routes: []control.MeshRoute{{Route: control.Route{Host: "shop.example.org"}}},
+				routes: []control.MeshRoute{{Host: "shop.example.org"}},
 			}
 			if got := s.namesToOrder(); len(got) != c.orders {
 				t.Errorf("names to order = %q, want %d", got, c.orders)

@@ -46,7 +46,7 @@ func (t *Streams) signCertificate(
 	certificate := &ssh.Certificate{
 		Key: key, Serial: binary.BigEndian.Uint64(serial[:]), CertType: ssh.UserCert, KeyId: c.Caller.Name, ValidPrincipals: []string{principal},
 		ValidAfter: uint64(now.Add(-clockSkew).Unix()), ValidBefore: uint64(out.Expires.Unix()),
-		Permissions: ssh.Permissions{Extensions: map[string]string{"permit-pty": "", "permit-port-forwarding": "", "permit-agent-forwarding": ""}},
+		Extensions: map[string]string{"permit-pty": "", "permit-port-forwarding": "", "permit-agent-forwarding": ""},
 	}
 	if err := certificate.SignCert(rand.Reader, authority); err != nil {
 		return out, fmt.Errorf("sign an SSH certificate for %s: %w", principal, err)

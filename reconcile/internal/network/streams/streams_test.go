@@ -81,7 +81,7 @@ func TestRecheckEndsStreamWithinAMinute(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				tunnels := New(Config{})
-				tunnels.host = &extension.Context{Ports: extension.Ports{IAM: allowAll{}}, Log: slog.New(slog.DiscardHandler)}
+				tunnels.host = &extension.Context{IAM: allowAll{}, Log: slog.New(slog.DiscardHandler)}
 				faultAt := time.Now().Add(time.Hour + time.Second)
 				err := tunnels.recheck(t.Context(), &session{authenticate: func(ctx context.Context) (extension.Caller, error) {
 					if time.Now().Before(faultAt) {

@@ -85,7 +85,7 @@ func databaseRows(listed []api.Database, sizes []api.DataSize) (rows []databaseR
 		for _, extra := range size.Extras {
 			size.Bytes -= extra.Bytes
 			row.Name, row.Extra = schema.ExtraDatabaseName(size.Name, extra.Name), extra.Name
-			row.Size = &api.DataSize{BackupPart: api.BackupPart{Bytes: extra.Bytes}, Measured: true}
+			row.Size = &api.DataSize{Bytes: extra.Bytes, Measured: true}
 			rows = append(rows, row)
 		}
 	}
@@ -106,7 +106,7 @@ func volumeRows(listed []api.Volume, sizes []api.DataSize) (rows []volumeRow) {
 		case i >= 0:
 			rows[i].Size = &size
 		default:
-			rows = append(rows, volumeRow{api.Volume{Volume: schema.Volume{Name: size.Name, InUse: true}, Node: size.Node}, &size})
+			rows = append(rows, volumeRow{api.Volume{Name: size.Name, InUse: true, Node: size.Node}, &size})
 		}
 	}
 	return rows

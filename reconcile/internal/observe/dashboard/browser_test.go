@@ -184,7 +184,7 @@ func inspectRemainingPages(b *browser, m *runningMesh) {
 	// Chromium logs an error for the status of an error page, so this one arrives as a live update.
 	b.visit("/approvals")
 	reconciletest.Do(m.Mesh, api.OperatorAdd, api.OperatorAddIn{Name: "other", Grants: []api.Grant{admin}})
-	reconciletest.Do(m.Mesh, api.OperatorGrant, api.OperatorGrantIn{Name: "ops", Grant: api.Grant{Role: "builder"}})
+	reconciletest.Do(m.Mesh, api.OperatorGrant, api.OperatorGrantIn{Name: "ops", Role: "builder"})
 	reconciletest.Do(m.Mesh, api.OperatorRevoke, api.OperatorGrantIn{Name: "ops", Grant: admin})
 	b.await("Not allowed")
 	b.inspect("error")

@@ -103,7 +103,7 @@ func TestLongBrowserAddsAnAlertAndShowsPasswords(t *testing.T) {
 		t.Errorf("message = %q, want a test by ops", got)
 	}
 
-	reconciletest.Do(m, api.RouteProtect, api.RouteProtectIn{RouteSelector: api.RouteSelector{Target: liveModule}, User: "team", Password: guestPassword})
+	reconciletest.Do(m, api.RouteProtect, api.RouteProtectIn{Target: liveModule, User: "team", Password: guestPassword})
 	b.visit("/modules/" + liveModule + "/domains")
 	b.inspect("passwords")
 }

@@ -169,7 +169,7 @@ func copyDataForm(r *request) (*form, error) {
 }
 
 func planCopyData(r *request) (*plan, error) {
-	in := api.RestoreIn{MoveIn: api.MoveIn{Module: r.module(), DryRun: true}, FromModule: r.value("source"), Only: r.value("only")}
+	in := api.RestoreIn{Module: r.module(), DryRun: true, FromModule: r.value("source"), Only: r.value("only")}
 	preview, err := call(r, api.BackupRestore, in)
 	if err != nil {
 		return nil, inField("source", err)

@@ -36,7 +36,7 @@ func (r *request) loadGraph() (graph api.GraphOut, problems api.ModuleOverviewOu
 		return err
 	})
 	calls.Go(func() (err error) {
-		problems, err = call(r, api.ModuleOverview, api.ModuleOverviewIn{Health: api.HealthProblem, Page: api.Page{Limit: api.MaxPageSize}})
+		problems, err = call(r, api.ModuleOverview, api.ModuleOverviewIn{Health: api.HealthProblem, Limit: api.MaxPageSize})
 		return err
 	})
 	err = calls.Wait()

@@ -147,7 +147,7 @@ func wordsPattern(search string) string {
 
 // logQuery reads the page's form.
 func (r *request) logQuery(module string) (api.ResourceLogsIn, error) {
-	in := api.ResourceLogsIn{Target: api.Target{Module: module, Within: logCommandSeconds}, Tail: logTailLines, Previous: r.Query("previous") != ""}
+	in := api.ResourceLogsIn{Module: module, Within: logCommandSeconds, Tail: logTailLines, Previous: r.Query("previous") != ""}
 	in.Resource = r.Query("process")
 	in.Grep = wordsPattern(r.Query("q"))
 	if since := r.Query("since"); since != "" {

@@ -197,7 +197,7 @@ func runPage(r *request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	log, err := call(r, api.JobLog, api.JobLogIn{JobRunRef: api.JobRunRef{Module: header.Module, ID: r.http.PathValue("run")}})
+	log, err := call(r, api.JobLog, api.JobLogIn{Module: header.Module, ID: r.http.PathValue("run")})
 	return page{template: "run", Title: "Job " + log.Run.Job + " of " + header.Module, Data: struct {
 		moduleHeader
 		Output api.JobLogOut

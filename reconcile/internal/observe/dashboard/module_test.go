@@ -57,7 +57,7 @@ func TestRouteConditionsAreShown(t *testing.T) {
 	m := newRunningMesh(t)
 	m.Hold(m.commit("ingress", "Add the ingress", 0, asIngress), m.commit("shop", "Open the shop", 0, withRoute), m.commit("login", "Add a sign-in", 0, withRoute))
 	m.deploy("shop", 1)
-	reconciletest.Do(m.Mesh, api.RouteProtect, api.RouteProtectIn{RouteSelector: api.RouteSelector{Target: "shop"}, Conditions: &api.RouteConditions{
+	reconciletest.Do(m.Mesh, api.RouteProtect, api.RouteProtectIn{Target: "shop", Conditions: &api.RouteConditions{
 		From: []string{"192.0.2.0/24", "2001:db8::/32"}, Auth: &api.RouteAuth{Module: "login", Path: "/check", Headers: []string{"X-Email"}},
 	}})
 	root := signIn(m.Mesh, "root", admin)

@@ -79,7 +79,7 @@ func TestHomeListsMeshsOwnModulesLastAndHidesUnusedOnes(t *testing.T) {
 	if !strings.Contains(own, "module-shop") || strings.Contains(own, "module-ingress") || !strings.Contains(included, "module-ingress") {
 		t.Errorf("want shop before the heading and ingress after it; before:\n%s\nafter:\n%s", own, included)
 	}
-	in := api.ModuleOverviewIn{Page: api.Page{Limit: 1}, IncludedLast: true}
+	in := api.ModuleOverviewIn{Limit: 1, IncludedLast: true}
 	if first := reconciletest.Do(m, api.ModuleOverview, in).Modules[0].Module; first != "shop" {
 		t.Errorf("the first page has %s, want shop", first)
 	}

@@ -124,7 +124,7 @@ func planGrant(r *request) (*plan, error) {
 }
 
 func planRevoke(r *request) (*plan, error) {
-	in := api.OperatorGrantIn{Name: r.Query("name"), Grant: api.Grant{Role: r.Query("role"), Scope: r.Query("scope")}}
+	in := api.OperatorGrantIn{Name: r.Query("name"), Role: r.Query("role"), Scope: r.Query("scope")}
 	p := callPlan("Revoke a role", "Revoke", backToPeople, api.OperatorRevoke, in, planStep{Title: "revoke " + in.String() + " from " + in.Name})
 	return p.needing(in.Name, "an operator's role"), nil
 }

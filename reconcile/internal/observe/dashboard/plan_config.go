@@ -74,7 +74,7 @@ func planUnsetVariable(r *request) (*plan, error) {
 
 // planRevealVariable reads the value only on confirmation, so that no URL shows it.
 func planRevealVariable(r *request) (*plan, error) {
-	in := api.ConfigGetIn{ConfigRef: api.ConfigRef{Module: r.module()}, Name: r.Query("name")}
+	in := api.ConfigGetIn{Module: r.module(), Name: r.Query("name")}
 	back := r.backToTab("Settings")
 	p := &plan{
 		Title: "Reveal a variable of " + in.Module, Verb: "Reveal", Back: back,

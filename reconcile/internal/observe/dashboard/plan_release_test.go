@@ -31,12 +31,12 @@ func TestConfigChangeKeepsTheDeployedBuild(t *testing.T) {
 	m.Hold(m.commit("shop", "deployed", 0, func(m *schema.Manifest) { m.BuildVariables = []string{} }))
 	m.deploy("shop", 1)
 	m.Hold(m.commit("shop", "only built", 0))
-	reconciletest.Do(m.Mesh, api.ConfigChange, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: "shop"}, Set: map[string]string{"COLOUR": "red"}, Plain: true})
+	reconciletest.Do(m.Mesh, api.ConfigChange, api.ConfigChangeIn{Module: "shop", Set: map[string]string{"COLOUR": "red"}, Plain: true})
 	root := signIn(m.Mesh, "root", admin)
 	root.finish(root.get("/modules/shop/apply").wantText("config COLOUR").wantNoText("only built"))
 	if got := reconciletest.Do(m.Mesh, api.ModuleShow, api.ModuleRef{Module: "shop"}).Deployed.Commit.Subject; got != "deployed" {
 		t.Errorf("deployed commit = %q, want %q", got, "deployed")
 	}
-	reconciletest.Do(m.Mesh, api.ConfigChange, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: "shop"}, Set: map[string]string{"VITE_API": "/v2"}})
+	reconciletest.Do(m.Mesh, api.ConfigChange, api.ConfigChangeIn{Module: "shop", Set: map[string]string{"VITE_API": "/v2"}})
 	root.get("/modules/shop/apply").wantText("build the deployed commit again", "VITE_API").wantNoText("only built")
 }

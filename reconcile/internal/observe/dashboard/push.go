@@ -90,7 +90,7 @@ func nodePushPage(r *request) (page, error) {
 	if len(out.Nodes) == 0 {
 		return page{}, api.NoNode(node.Label)
 	}
-	p := operationProgress{Operation: api.Operation{State: api.OperationRunning, Step: api.DrainPush}, Back: node, Again: node.URL + "/push"}
+	p := operationProgress{State: api.OperationRunning, Step: api.DrainPush, Back: node, Again: node.URL + "/push"}
 	if out.Done {
 		if p.State, p.Error = api.OperationSucceeded, pushError(out.Nodes[0]); p.Error != nil {
 			p.State = api.OperationFailed

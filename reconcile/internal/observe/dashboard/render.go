@@ -92,8 +92,7 @@ func (r *request) writePage(w http.ResponseWriter, p page) {
 // explain returns the error to show. Any error other than an [api.Error] is logged instead, because it may
 // reveal internal details.
 func (r *request) explain(err error) *api.Error {
-	var apiErr *api.Error
-	if errors.As(err, &apiErr) {
+	if apiErr, ok := errors.AsType[*api.Error](err); ok {
 		return apiErr
 	}
 	r.Log.Error("dashboard request failed", "path", r.http.URL.Path, "error", err)

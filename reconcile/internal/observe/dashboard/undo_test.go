@@ -144,7 +144,7 @@ func TestImportIsShownAsOneAndCanBeUndone(t *testing.T) {
 	root := signIn(m.Mesh, "root", admin)
 	resume := m.pauseHosts()
 	node := queryValue[string](m.Mesh, `SELECT node FROM mesh.databases`)
-	reconciletest.Do(m.Mesh, api.BackupImport, api.DatabaseImportIn{DatabaseRef: api.DatabaseRef{Module: "shop"}, Upload: api.DumpUpload{ID: "dump", Node: node}})
+	reconciletest.Do(m.Mesh, api.BackupImport, api.DatabaseImportIn{Module: "shop", Upload: api.DumpUpload{ID: "dump", Node: node}})
 	root.open("/modules/shop/releases").await("page", "in progress: ")
 	root.get("/modules/shop/releases").wantText(">import</a>", ">running<")
 	run := root.get("/modules/shop").wantText("the import of shop is in progress").wantNoText("v2 is", "/start", "/rollback", "/deploy").linkWith("/backups/shop/")

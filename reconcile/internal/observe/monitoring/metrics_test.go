@@ -132,7 +132,7 @@ func TestEndpointsRequireMeshWidePermission(t *testing.T) {
 	m := newMesh(t, 1, 1)
 	m.addOperator("anna", api.Grant{Role: "admin"}) // a revocation must leave an administrator
 	revoked := m.addOperator("former", api.Grant{Role: api.RoleMetricsScraper})
-	reconciletest.Do(m.Mesh, api.OperatorRevoke, api.OperatorGrantIn{Name: "former", Grant: api.Grant{Role: api.RoleMetricsScraper}})
+	reconciletest.Do(m.Mesh, api.OperatorRevoke, api.OperatorGrantIn{Name: "former", Role: api.RoleMetricsScraper})
 	for name, c := range map[string]struct {
 		token string
 		want  int

@@ -113,8 +113,8 @@ func TestOverviewSearchesAndPages(t *testing.T) {
 		want  string
 		total int
 	}{
-		{api.ModuleOverviewIn{Page: api.Page{Offset: 2, Limit: 3}}, "app-0003 app-0004 app-0000", 7},
-		{api.ModuleOverviewIn{Page: api.Page{Offset: 70}}, "", 7},
+		{api.ModuleOverviewIn{Offset: 2, Limit: 3}, "app-0003 app-0004 app-0000", 7},
+		{api.ModuleOverviewIn{Offset: 70}, "", 7},
 		{api.ModuleOverviewIn{Search: "APP-0004.example  Author"}, "app-0004", 1},
 		{api.ModuleOverviewIn{Search: "node-0007"}, "app-0005 ingress", 2},
 		{api.ModuleOverviewIn{Search: "%"}, "", 0},
@@ -131,7 +131,7 @@ func TestOverviewSearchesAndPages(t *testing.T) {
 		_, err := api.ModuleOverview.Do(t.Context(), m, in)
 		wantError(t, err, api.CodeInvalidInput, text)
 	}
-	nodes := reconciletest.Do(m, api.NodeOverview, api.NodeOverviewIn{Search: "zone=us", Page: api.Page{Limit: 3}})
+	nodes := reconciletest.Do(m, api.NodeOverview, api.NodeOverviewIn{Search: "zone=us", Limit: 3})
 	var got []string
 	for _, node := range nodes.Nodes {
 		got = append(got, node.Name+" "+node.Problem)

@@ -21,7 +21,7 @@ func TestReplicasAreCountedFromReports(t *testing.T) {
 	add := func(name, phase string, age time.Duration, on api.NodeModule) {
 		on.Module = "web"
 		module.Nodes = append(module.Nodes, name)
-		node := delivery.ObservedNode{Node: api.Node{Name: name, LastReport: now.Add(-age), Modules: []api.NodeModule{on}}}
+		node := delivery.ObservedNode{Name: name, LastReport: now.Add(-age), Modules: []api.NodeModule{on}}
 		if phase != "" {
 			node.Report.Resources = []schema.ResourceStatus{{ID: "web/run", Type: schema.TypeContainer, Phase: phase}}
 		}
@@ -56,7 +56,7 @@ func TestStatusSaysWhatAHostWaitsFor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			now := time.Now()
 			on := api.NodeModule{Module: "web", Told: "a", Outcome: api.NodePushed}
-			node := delivery.ObservedNode{Node: api.Node{Name: "n1", LastReport: now.Add(-c.age), Modules: []api.NodeModule{on}}}
+			node := delivery.ObservedNode{Name: "n1", LastReport: now.Add(-c.age), Modules: []api.NodeModule{on}}
 			node.Report.Inventory = map[string]json.RawMessage{schema.InventoryWaits: []byte(`{"web": "its provider db"}`)}
 			replicas := newReplicaCounter(now, []delivery.ObservedNode{node}, nil).count(api.ModuleStatus{Module: "web", Nodes: []string{"n1"}})
 			if got := replicas.Nodes[0].Message; got != c.wantMessage {

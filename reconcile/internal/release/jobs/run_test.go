@@ -65,12 +65,12 @@ func TestLogResumesAtAnOffset(t *testing.T) {
 	m.send("n1", command.JobStatus{Run: id, State: api.JobRunning, Log: "one\n"}) // overtaken
 	m.report(0, api.JobUnknown)
 	for from, want := range map[int64]string{0: "two\nthree\n", 8: "three\n", 14: ""} {
-		out, err := api.JobLog.Do(t.Context(), m, api.JobLogIn{JobRunRef: api.JobRunRef{Module: "shop", ID: id}, From: from})
+		out, err := api.JobLog.Do(t.Context(), m, api.JobLogIn{Module: "shop", ID: id, From: from})
 		if out.Text != want || out.Next != 14 || out.Cut != (from == 0) {
 			t.Errorf("log from %d = %+v, %v, want %q", from, out, err, want)
 		}
 	}
-	if _, err := api.JobLog.Do(t.Context(), m, api.JobLogIn{JobRunRef: api.JobRunRef{Module: "other", ID: id}}); err == nil {
+	if _, err := api.JobLog.Do(t.Context(), m, api.JobLogIn{Module: "other", ID: id}); err == nil {
 		t.Error("the log is readable through another module's name")
 	}
 }

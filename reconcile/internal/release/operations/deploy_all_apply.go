@@ -181,7 +181,7 @@ func (a *commitApplier) applyBuildVariables(ctx context.Context, r commitRun, mo
 func (a *commitApplier) applyPart(
 	ctx context.Context, r commitRun, part parent.Part, prune bool, record func(tx pgx.Tx, changes []api.StateChange, apply func() error) error,
 ) (api.StateOut, error) {
-	in := api.StateApplyIn{StateIn: api.StateIn{Behind: true, Prune: prune}}
+	in := api.StateApplyIn{Behind: true, Prune: prune}
 	plan, err := api.StatePlan.Do(ctx, parent.Operation{Part: &part}.Client(r.asRequester()), in.StateIn)
 	if err != nil {
 		return plan, err

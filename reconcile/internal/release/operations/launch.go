@@ -103,7 +103,7 @@ func (s *service) startLaunch(ctx context.Context, c *extension.MethodContext, i
 		request.Place.Replicas = &in.Replicas
 	}
 	status := api.Operation{Kind: api.KindLaunch, Module: in.Module, Step: api.DeploySource}
-	op, err := s.start(ctx, c, status, &launch{deploy: deploy{Request: request, Before: before}, Launch: in})
+	op, err := s.start(ctx, c, status, &launch{Request: request, Before: before, Launch: in})
 	if err != nil {
 		return api.Operation{}, err
 	}
@@ -268,7 +268,7 @@ func (l *launch) configure(ctx context.Context, r *runner) error {
 		return err
 	}
 	if len(secrets.Config) > 0 {
-		config, err := api.ConfigChange.Do(ctx, r.asRequester(), api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: r.Module}, Set: secrets.Config})
+		config, err := api.ConfigChange.Do(ctx, r.asRequester(), api.ConfigChangeIn{Module: r.Module, Set: secrets.Config})
 		if err != nil {
 			return err
 		}

@@ -135,7 +135,7 @@ const wakeTimeout = 30 * time.Second
 // wakeAfter calls block in the background, and runs the operation again once that has returned without an error. It does
 // nothing while an earlier call with the same name blocks. block must not use the runner; its client has all permissions.
 func (r *runner) wakeAfter(ctx context.Context, name string, block func(context.Context, api.Caller) error) {
-	s, op := r.service, &operation{Operation: api.Operation{ID: r.ID}}
+	s, op := r.service, &operation{ID: r.ID}
 	name = op.key() + " " + name
 	s.mu.Lock()
 	defer s.mu.Unlock()

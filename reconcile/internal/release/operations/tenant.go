@@ -155,7 +155,7 @@ func (s *service) startTenantDeletion(ctx context.Context, tx pgx.Tx, d *tenantD
 			}
 		}
 		if m.Whole {
-			if err := s.overruleDeploys(ctx, tx, &operation{Operation: api.Operation{Kind: api.KindRemove, Module: name, By: d.name()}}); err != nil {
+			if err := s.overruleDeploys(ctx, tx, &operation{Kind: api.KindRemove, Module: name, By: d.name()}); err != nil {
 				return err
 			}
 		}

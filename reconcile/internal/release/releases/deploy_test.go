@@ -49,7 +49,7 @@ func TestFailedMigrationChangesNoReplicaAndNeedsRetry(t *testing.T) {
 	l.build("shop", "2")
 	l.broken = "migrate"
 	r := l.finish(l.deploy("shop"), api.ReleaseFailed)
-	log := reconciletest.Do(l.Mesh, api.JobLog, api.JobLogIn{JobRunRef: api.JobRunRef{Module: "shop", ID: r.Steps[0].Run}})
+	log := reconciletest.Do(l.Mesh, api.JobLog, api.JobLogIn{Module: "shop", ID: r.Steps[0].Run})
 	if log.Text != "no such table" {
 		t.Errorf("log = %q, want the job's output", log.Text)
 	}

@@ -172,7 +172,7 @@ func (d *division) resolve(ctx context.Context, q extension.Queryer, snapshot in
 		if snapshot, err = inventory.ReadSnapshot(ctx, q, []string{node}); err != nil {
 			return nil, err
 		}
-		d.nodes[node] = &nodeChange{Reviewed: delivery.Reviewed{Next: new(splice.Compactor).Compact(state)}}
+		d.nodes[node] = &nodeChange{Next: new(splice.Compactor).Compact(state)}
 	}
 	n := d.nodes[node]
 	if n.providers == nil {

@@ -107,7 +107,7 @@ func (p *pushRunner) startWave(ctx context.Context, w *wave) error {
 			continue
 		}
 		n.Step = len(own.Plan)
-		own.Plan = append(own.Plan, step{ReleaseStep: api.ReleaseStep{Kind: api.StepPush, Node: result.Node, State: api.StepDeferred}})
+		own.Plan = append(own.Plan, step{Kind: api.StepPush, Node: result.Node, State: api.StepDeferred})
 		retried = append(retried, n.Retry...)
 	}
 	if err := delivery.ForgetRejections(ctx, own.tx, retried...); err != nil {

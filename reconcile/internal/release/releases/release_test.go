@@ -32,7 +32,7 @@ func TestRollbackWaitsForOneReplicaOfAnUnconfirmedBatch(t *testing.T) {
 		s.State, s.Generation, s.Batch = api.StepSkipped, 1, min(i, 1)
 		plan = append(plan, s)
 	}
-	r := runner{pass: &pass{}, release: &release{progress: progress{Plan: restoreSteps(plan)}}}
+	r := runner{pass: &pass{}, release: &release{Plan: restoreSteps(plan)}}
 	waits := func(after time.Duration, index int, want bool) {
 		t.Helper()
 		r.now = r.Plan[index].Deadline.Add(after)

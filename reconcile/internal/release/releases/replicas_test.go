@@ -204,7 +204,7 @@ func (w *walker) rollBack(module string) {
 }
 
 func (w *walker) configure(module string) {
-	reconciletest.Do(w.Mesh, api.ConfigChange, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: module}, Set: map[string]string{"LEVEL": fmt.Sprint(w.random.Int())}})
+	reconciletest.Do(w.Mesh, api.ConfigChange, api.ConfigChangeIn{Module: module, Set: map[string]string{"LEVEL": fmt.Sprint(w.random.Int())}})
 	w.pending[module] = true
 }
 

@@ -45,7 +45,7 @@ func (row *storedRow) save(t *testing.T, r *release) (wroteStates bool) {
 
 func stateWithImage(node, image string) *lazyState {
 	return stateOf(splice.State{
-		Declaration: schema.Declaration{Node: node, Modules: map[string]string{"web": image}, Resources: []schema.Resource{{ID: "web/run", Image: image}}},
+		Node: node, Modules: map[string]string{"web": image}, Resources: []schema.Resource{{ID: "web/run", Image: image}},
 	})
 }
 
@@ -62,7 +62,7 @@ func describeSteps(r *release) (steps []string) {
 }
 
 func newLargeRelease() *release {
-	r := &release{progress: progress{Targets: map[string]target{}, Part: part{Large: true}}}
+	r := &release{Targets: map[string]target{}, Part: part{Large: true}}
 	for _, node := range []string{"n1", "n2"} {
 		r.Targets[node] = target{State: stateWithImage(node, "new\nline"), Modules: []string{"web"}}
 		r.Plan = append(r.Plan, newStep(api.StepReplica, node, "web"))

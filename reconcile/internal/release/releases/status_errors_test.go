@@ -46,7 +46,7 @@ func TestPendingConfigIsBehindAndARollbackIsNot(t *testing.T) {
 	l.build("blog", "2")
 	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
 	reconciletest.Do(l.Mesh, api.SecretRotate, api.SecretRotateIn{Module: "shop", Name: "sql", Node: "n1"})
-	reconciletest.Do(l.Mesh, api.ConfigChange, api.ConfigChangeIn{ConfigRef: api.ConfigRef{Module: "wiki"}, Set: map[string]string{"NOTE": "pending"}})
+	reconciletest.Do(l.Mesh, api.ConfigChange, api.ConfigChangeIn{Module: "wiki", Set: map[string]string{"NOTE": "pending"}})
 	l.finish(l.start(api.ReleaseIn{Module: "blog", Kind: api.ReleaseRollback}), api.ReleaseSucceeded)
 	l.wantBehindModules("shop", "wiki")
 	if m := l.summary("wiki"); m.Health != api.HealthBehind || !m.Behind {

@@ -13,7 +13,7 @@ import (
 // Only returns the part of s that a release needs: some modules, the grants that match, and the addresses of the registry
 // and the broker.
 func (s State) Only(modules []string, match func(schema.GrantID) bool) State {
-	part := State{Declaration: schema.Declaration{Node: s.Node, Modules: map[string]string{}}}.WithRegistry(s)
+	part := State{Node: s.Node, Modules: map[string]string{}}.WithRegistry(s)
 	part.Resources = filter(s.Resources, func(r *schema.Resource) bool {
 		if grant, isGrant := schema.ParseGrantID(r.ID); isGrant {
 			return match(grant)

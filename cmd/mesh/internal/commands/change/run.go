@@ -61,7 +61,7 @@ func runJob(ctx context.Context, a *cli.App, client *apiclient.Client, in api.Jo
 	if detach {
 		return a.PrintResult(run, func() { fmt.Fprintln(a.Stdout, run.ID) })
 	}
-	run, err = printRunLog(ctx, a, client, api.JobLogIn{JobRunRef: api.JobRunRef{Module: run.Module, ID: run.ID}, Wait: true})
+	run, err = printRunLog(ctx, a, client, api.JobLogIn{Module: run.Module, ID: run.ID, Wait: true})
 	switch {
 	case err != nil:
 		fmt.Fprintf(a.Stderr, "the run continues; follow it with mesh job logs -f %s, or stop it with mesh job cancel %[1]s\n", name)

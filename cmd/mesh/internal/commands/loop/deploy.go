@@ -113,7 +113,7 @@ func followDeploy(ctx context.Context, a *cli.App, client *apiclient.Client, mod
 	if op.Done() && op.Plan != nil {
 		op.Plan.Source = api.Commit{} // another commit may serve by now
 	}
-	op, release, err := deploys.WatchDeploy(ctx, a, client, op, &deploys.DeployWatcher{OperationWatcher: operations.OperationWatcher{Observe: true}, Logs: logs})
+	op, release, err := deploys.WatchDeploy(ctx, a, client, op, &deploys.DeployWatcher{Observe: true, Logs: logs})
 	if err != nil {
 		return err
 	}

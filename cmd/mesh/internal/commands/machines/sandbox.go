@@ -115,7 +115,7 @@ func startSandbox(ctx context.Context, a *cli.App, client *apiclient.Client, in 
 func printFailedBoot(ctx context.Context, a *cli.App, client *apiclient.Client, s api.Sandbox) {
 	ctx, cancel := context.WithTimeout(ctx, workload.AcceptTimeout)
 	defer cancel()
-	submitted, err := api.ResourceLogs.Do(ctx, client, api.ResourceLogsIn{Target: api.Target{Module: s.Module}, Sandbox: s.ID, Tail: 20})
+	submitted, err := api.ResourceLogs.Do(ctx, client, api.ResourceLogsIn{Module: s.Module, Sandbox: s.ID, Tail: 20})
 	if err != nil {
 		return
 	}

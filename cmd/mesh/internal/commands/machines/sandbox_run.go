@@ -73,7 +73,7 @@ func runInSandbox(ctx context.Context, a *cli.App, cmd *cobra.Command, client *a
 		ctx = cmd.Context() // --ttl is the limit
 	}
 	if source != nil {
-		_, err = workload.SendFiles(ctx, a, client, workload.CopyRequest{TunnelCopyIn: api.TunnelCopyIn{Path: flags.Dir, Upload: true, Overwrite: true}, Sandbox: s.ID}, source)
+		_, err = workload.SendFiles(ctx, a, client, workload.CopyRequest{Path: flags.Dir, Upload: true, Overwrite: true, Sandbox: s.ID}, source)
 	}
 	if err == nil {
 		err = workload.Exec(ctx, a, cmd, client, flags, cmd.Flags().Args())

@@ -91,7 +91,7 @@ func embedPatterns(file *ast.File, dir string) []string {
 			if !ok {
 				continue
 			}
-			for _, pattern := range strings.Fields(list) {
+			for pattern := range strings.FieldsSeq(list) {
 				patterns = append(patterns, path.Join(dir, strings.TrimPrefix(strings.Trim(pattern, `"`), "all:")))
 			}
 		}

@@ -49,7 +49,7 @@ func readRunningVersions(ctx context.Context, q extension.Queryer) (map[string]*
 		if err != nil {
 			return nil, err
 		}
-		nodes[name] = &recoveredNode{step: step{State: api.StepPending}, Versions: map[string]splice.Version{}}
+		nodes[name] = &recoveredNode{State: api.StepPending, Versions: map[string]splice.Version{}}
 		for module := range last.Modules {
 			running, err := delivery.ReadRunning(ctx, q, last, module)
 			if err != nil {

@@ -231,7 +231,7 @@ func (r recoverer) restoreModule(ctx context.Context, tx pgx.Tx, module string, 
 			m.Notes = append(m.Notes, fmt.Sprintf("the backup lacks the %s of %s", part, part.Node))
 		}
 	}
-	in := api.RestoreIn{MoveIn: api.MoveIn{Module: module, Secrets: &api.ResealedSecrets{Sealed: r.Resealed}}, Backup: source.ID}
+	in := api.RestoreIn{Module: module, Secrets: &api.ResealedSecrets{Sealed: r.Resealed}, Backup: source.ID}
 	if len(source.Parts) == len(backups[0].Parts) { // data that has survived may have been migrated since, so it keeps its version
 		if in.WithVersion, err = r.needsVersion(ctx, tx, in, isNewer); err != nil {
 			return err

@@ -148,9 +148,9 @@ func fillColumns(names [][]string, edges []Edge, important func(string) bool) ([
 		for row, name := range column {
 			switch {
 			case row < MaxRows-1 || len(column) == MaxRows:
-				columns[c] = append(columns[c], &slot{Box: Box{Name: name}, column: c})
+				columns[c] = append(columns[c], &slot{Name: name, column: c})
 			case row == MaxRows-1:
-				columns[c] = append(columns[c], &slot{Box: Box{Collapsed: len(column) - row}, column: c})
+				columns[c] = append(columns[c], &slot{Collapsed: len(column) - row, column: c})
 			}
 			slots[name] = columns[c][len(columns[c])-1]
 		}
