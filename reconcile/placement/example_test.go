@@ -16,7 +16,7 @@ import (
 var powerTier = placement.Define(placement.Hooks{
 	ID: "power-tier",
 	Scorers: []placement.Scorer{{
-		ID: "power-tier.low", Weight: new(0.5),
+		ID: "power-tier.low", Weight: placement.Weight(0.5),
 		Score: func(_ placement.Request, node placement.NodeView) float64 {
 			if node.Label("power-tier") == "low" {
 				return 1
