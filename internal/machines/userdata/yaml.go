@@ -12,6 +12,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/mesh-control/mesh/internal/yamlerror"
 )
 
 // safeTags are the tags that PyYAML's safe_load knows.
@@ -73,7 +75,7 @@ func parseYAML(text string) (root *yaml.Node, _ error) {
 		case errors.Is(err, io.EOF):
 			return root, nil
 		case err != nil:
-			return nil, err
+			return nil, yamlerror.WithStart(err)
 		case root != nil:
 			return nil, fmt.Errorf("line %d: a second YAML document starts; remove the ---", document.Line)
 		}

@@ -125,6 +125,7 @@ var refused = map[string]string{
 	composeFileWithService("user: '${WHO:?}'"):                                                 "set variables in .env",
 	composeFileWithService("env_file: wide.env"):                                               "wide.env is UTF-16",
 	composeFileWithService("extends: {file: compose.yaml, service: app}"):                      "extends itself",
+	"services:\n  app:\n    image: \"a:1\n    init: true\n":                                    "a quoted scalar that starts on line 3",
 	"services:\n  app:\n\timage: a:1\n":                                                        "line 3 is indented with a tab",
 	"services:\n  app:\n    image: a:1\n    \u00a0read_only: true\n":                           "line 4 has a no-break space",
 	"services:\n  app:\n    image:\u00a0a:1\n    read_only: true\n":                            "line 3 has a no-break space",

@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/mesh-control/mesh/internal/yamlerror"
 )
 
 func parseYAML(text []byte) ([]*yaml.Node, error) {
@@ -22,7 +24,7 @@ func parseYAML(text []byte) ([]*yaml.Node, error) {
 		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
 			return documents, nil
 		} else if err != nil {
-			return nil, explainSyntaxError(text, err)
+			return nil, explainSyntaxError(text, yamlerror.WithStart(err))
 		}
 		// Check for invisible characters even though parsing succeeded: YAML accepts a misplaced no-break
 		// space as part of a key or value.
