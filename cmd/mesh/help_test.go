@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -60,9 +61,11 @@ func TestOnlyHelpAllListsRareFlags(t *testing.T) {
 		short := o.run(strings.Fields(command + " --help")...).wantExit(exitDone).wantStdout("mesh help all " + command)
 		all := o.run(strings.Fields("help all " + command)...).wantExit(exitDone)
 		for _, name := range names {
-			entry := "\n      --" + name + " "
-			all.wantStdout(entry)
-			if strings.Contains(short.stdout, entry) {
+			entry := regexp.MustCompile(`\n      --` + name + `[ \[]`)
+			if !entry.MatchString(all.stdout) {
+				t.Errorf("%s does not list --%s", all.command, name)
+			}
+			if entry.MatchString(short.stdout) {
 				t.Errorf("%s lists --%s", short.command, name)
 			}
 		}
