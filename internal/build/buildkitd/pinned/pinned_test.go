@@ -9,8 +9,8 @@ import (
 func TestVersionIsTheSameEverywhere(t *testing.T) {
 	t.Parallel()
 	for file, prefixes := range map[string][]string{
-		"buildkit.mod":                            {module + " v"},
-		"../../../../go.mod":                      {module + " v"},
+		"buildkit.mod":       {module + " v"},
+		"../../../../go.mod": {module + " v"},
 		"../../../../modules/builder/module.json": {"local.mesh/buildkit:", "/target/buildkitd-", "/bin/buildkitd-"},
 	} {
 		text, err := os.ReadFile(file)
