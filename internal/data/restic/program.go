@@ -46,10 +46,16 @@ func findProgram() (string, error) {
 // blameOldVersion adds the remedy to a failure of an unsupported restic, such as that of Ubuntu 22.04. That one is not refused in
 // advance, which would stop the backups that it can write.
 func blameOldVersion(ctx context.Context, program string, failure error) error {
-	out, _ := exec.CommandContext(ctx, program, "version").Output() // an unknown version is not blamed
-	var minor int
-	if parsed, _ := fmt.Sscanf(string(out), "restic 0.%d", &minor); parsed == 0 || minor >= oldestMinor {
+	minor, known := minorVersion(ctx, program)
+	if !known || minor >= oldestMinor {
 		return failure
 	}
 	return fmt.Errorf("%w; %s is version 0.%d, and Mesh needs 0.%d or later: %s", failure, program, minor, oldestMinor, remedyInstall)
+}
+
+// minorVersion returns the x of a restic's version 0.x.
+func minorVersion(ctx context.Context, program string) (minor int, known bool) {
+	out, _ := exec.CommandContext(ctx, program, "version").Output() // a failure leaves the version unknown
+	parsed, _ := fmt.Sscanf(string(out), "restic 0.%d", &minor)
+	return minor, parsed == 1
 }

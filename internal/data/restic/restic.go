@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/protocol/pressure"
@@ -100,9 +101,18 @@ func (r Repository) Check(ctx context.Context, percent int) error {
 
 // Forget deletes snapshots, and then all data that no snapshot uses.
 func (r Repository) Forget(ctx context.Context, snapshots []string) error {
-	args := []string{"prune"}
+	program, err := findProgram()
+	if err != nil {
+		return err
+	}
+	// Since 0.19, restic also rewrites packs of a few megabytes, which restore points share. This size was the limit before.
+	var options []string
+	if minor, known := minorVersion(ctx, program); known && minor >= 19 {
+		options = []string{"--repack-smaller-than=640k"}
+	}
+	args := append([]string{"prune"}, options...)
 	if len(snapshots) > 0 {
-		args = append([]string{"forget", "--prune", "--"}, snapshots...)
+		args = slices.Concat([]string{"forget", "--prune"}, options, []string{"--"}, snapshots)
 	}
 	return r.retryUnlocked(ctx, func() error { return r.run(ctx, call{args: args}) })
 }
