@@ -22,8 +22,8 @@ import (
 var golden = map[string]string{
 	"site":          "sha256:03484a05666fa6c527f20febe16aab2291600cbebe8509c8468097cf04f31f96",
 	"tiny":          "sha256:5d678f265dc9dce69c4900aaeef0a11dd58aabf5a6d3a3775bd8c50e5791706f",
-	"image":         "sha256:c517a7e1515baaf88c5e29702c851ec2d66e01f4e8ffd6b086a2b4e6066d9e93", // update this digest whenever recipe.ImageFormat changes
-	"prog go1.26.8": "sha256:483bb40a725f3064b1408111980d12ae3df647843c97f20a3adb2126f501ff92",
+	"image":         "sha256:272b51e8eb1ed1919a02c774d4789d6dca9a8fb2ec089d80aa8973b074d66b02", // changes only with recipe.ImageFormat or buildkit's compressorVersion
+	"prog go1.27.5": "sha256:bf04209ce63b4e703e5338ac2429d9f07866824ba7b6a5ccb1a0cb39ddf579f7",
 }
 
 // Two builders that share nothing build one commit: each has its own name, daemon, registry,

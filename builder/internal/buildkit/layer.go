@@ -22,6 +22,10 @@ import (
 
 const bufferSize = 256 << 10
 
+// compressorVersion is part of the names in the layer index. Raise it when an update of the gzip library changes its output, or a
+// builder with an older index gives a commit another digest than a new builder.
+const compressorVersion = "2"
+
 // layer identifies an image layer by its blob descriptor and the digest of its uncompressed content.
 type layer struct {
 	Blob   ocispec.Descriptor `json:"blob"`
@@ -143,7 +147,7 @@ func (e *imageExporter) cacheLayerMetadata(id digest.Digest, converted layer) er
 }
 
 func (e *imageExporter) layerCachePath(id digest.Digest) string {
-	name := id.Encoded()
+	name := id.Encoded() + "-gzip" + compressorVersion
 	if e.out.ChangedAt == nil {
 		name += "-times"
 	}
