@@ -105,6 +105,25 @@ func hideOOMKilled(engine *httputil.ReverseProxy) http.Handler {
 	return engine
 }
 
+// hideOOMKill also drops the kill's event, as Docker does if the kill comes before it watches the container.
+func hideOOMKill(engine *httputil.ReverseProxy) http.Handler {
+	withoutState := hideOOMKilled(engine)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/events") {
+			r.URL.RawQuery = strings.ReplaceAll(r.URL.RawQuery, "%22oom%22", "%22export%22")
+		}
+		withoutState.ServeHTTP(w, r)
+	})
+}
+
+func TestKillForMemoryIsReportedIfDockerMissesIt(t *testing.T) {
+	t.Parallel()
+	n := newNodeOn(t, testenv.StartEngineProxy(t, testenv.Engine(t), hideOOMKill))
+	run := n.newJobRun("hungry", "grow")
+	run.Job.Limits = &schema.Limits{Memory: smallMemoryLimit}
+	assertEqual(t, "message", n.runJob(run, api.JobFailed).Message, outOfMemory)
+}
+
 func TestKillForMemoryIsReportedIfDockerProcessesItLate(t *testing.T) {
 	t.Parallel()
 	newLateNode := func(t *testing.T) *node {

@@ -29,11 +29,19 @@ func newExit(code int, oomKilled bool) *Exit {
 	return &Exit{Code: code, OutOfMemory: oomKilled && code != 0}
 }
 
-// WithExitCause returns c with the final cause of its exit. A busy Docker can process a kill for memory after the exit, and
-// then reports it only as an event. After any other SIGKILL, the wait for that event takes two seconds.
+// WithExitCause returns c with the final cause of its exit. A busy Docker can miss a kill for memory, because it starts to watch
+// a container only after the process runs, so the kernel's log is read first. That log omits kills beyond ten in five seconds.
+// Docker can also report a kill late, and only as an event. After any other SIGKILL, the wait for that event takes two seconds.
 func (e *Engine) WithExitCause(ctx context.Context, c Container) Container {
 	unexplained := c.LastExit != nil && c.LastExit.Code == exitKilled && !c.LastExit.OutOfMemory
-	if !unexplained || !c.hasExited() || e.IsPodman(ctx) { // Podman has no such event
+	if !unexplained || !c.hasExited() {
+		return c
+	}
+	if kernelKilledForMemory(c) {
+		c.LastExit = newExit(exitKilled, true)
+		return c
+	}
+	if e.IsPodman(ctx) { // Podman has no such event
 		return c
 	}
 	ctx, cancel := context.WithTimeout(ctx, timing.Default.EventHistory)
