@@ -2,15 +2,12 @@
 package restic
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 
@@ -37,18 +34,12 @@ type Repository struct {
 	CA       string   // PEM; empty for the public CAs
 	CacheDir string   // empty for no cache
 	// Probe, if not nil, reads the repository's config before each call, and returns [ErrNoRepository], [ErrNoAccess] or
-	// another error if it cannot. Restic 0.14 reports every such failure as a missing repository, and 0.18 retries for 15 minutes.
+	// another error if it cannot. Restic 0.14 reports every such failure as a missing repository, and later ones retry for 15 minutes.
 	Probe func(context.Context) error
 	// OnRetry, if not nil, receives restic's warning whenever it repeats a request.
 	OnRetry func(warning string)
 	// Background runs restic at a low priority for the CPU and the disk.
 	Background bool
-}
-
-// Snapshot is an entry of [Repository.Snapshots].
-type Snapshot struct {
-	ID   string   `json:"id"`
-	Tags []string `json:"tags"`
 }
 
 // Ensure creates the repository if it does not exist, and otherwise checks the password.
@@ -58,30 +49,6 @@ func (r Repository) Ensure(ctx context.Context) error {
 		return r.run(ctx, call{args: []string{"init"}})
 	}
 	return err
-}
-
-// Snapshots lists the snapshots that have one of the tags. Like all reads it takes no lock, so it works on a full or
-// read-only repository. If some snapshots cannot be read, it returns the others together with [ErrUnreadable].
-func (r Repository) Snapshots(ctx context.Context, tags ...string) (snapshots []Snapshot, err error) {
-	var out bytes.Buffer
-	var unreadable error
-	onError := func(line string) bool { // restic only warns, in words that depend on its version
-		if strings.HasPrefix(line, "could not load snapshot") || strings.HasPrefix(line, "Ignoring ") {
-			unreadable = fmt.Errorf("%w: %s; run restic check", ErrUnreadable, line)
-		}
-		return true
-	}
-	args := []string{"snapshots", "--no-lock", "--json"}
-	for _, tag := range tags {
-		args = append(args, "--tag", tag)
-	}
-	if err := r.run(ctx, call{args: args, stdout: &out, onError: onError, failFast: true}); err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal(out.Bytes(), &snapshots); err != nil {
-		return nil, fmt.Errorf("decode restic's list of snapshots: %w", err)
-	}
-	return snapshots, unreadable
 }
 
 // Restore writes a snapshot's files to dir, and verifies their content.
@@ -191,7 +158,7 @@ func (r Repository) run(ctx context.Context, c call) error {
 		return fmt.Errorf("restic %s was interrupted: %w", c.args[0], context.Cause(ctx))
 	}
 	err = problems.explain(c.args[0], err)
-	if _, unexplained := errors.AsType[*exec.ExitError](err); unexplained {
+	if isUnexplainedExit(err) {
 		return blameOldVersion(ctx, program, err)
 	}
 	return err

@@ -39,11 +39,11 @@ func replay(t *testing.T, script string) {
 }
 
 func TestFinalErrorIsUnwrappedAndClassifiedByExitCode(t *testing.T) {
-	for _, code := range []int{1, exitNoRepository} {
+	for code, subcommand := range map[int]string{1: "list", exitNoRepository: "snapshots"} {
 		replay(t, fmt.Sprintf(`printf '%%s' '{"message_type":"exit_error","code":%d,"message":"Fatal: unable to open config file\nIs there a repository?"}' >&2
 exit %[1]d`, code))
 		_, err := Repository{}.Snapshots(t.Context(), "mesh")
-		if errors.Is(err, ErrNoRepository) != (code == exitNoRepository) || !strings.Contains(fmt.Sprint(err), "snapshots: unable to open config file Is") {
+		if errors.Is(err, ErrNoRepository) != (code == exitNoRepository) || !strings.Contains(fmt.Sprint(err), subcommand+": unable to open config file Is") {
 			t.Errorf("exit code %d: error = %v, want the plain message", code, err)
 		}
 	}

@@ -49,13 +49,17 @@ func (s Store) Record(ctx context.Context, node string, backup Backup) error {
 	return err
 }
 
-// List returns the backups, newest first.
+// List returns the intact backups, newest first. It fails if there are only damaged ones, so an empty list means that there are none.
 func (s Store) List(ctx context.Context) ([]Backup, error) {
-	snapshots, err := s.Snapshots(ctx, meshTag)
-	if err != nil && !errors.Is(err, restic.ErrUnreadable) { // the intact backups can still be restored
-		return nil, err
+	snapshots, unreadable := s.Snapshots(ctx, meshTag)
+	if unreadable != nil && !errors.Is(unreadable, restic.ErrUnreadable) {
+		return nil, unreadable
 	}
-	return readIndexes(snapshots)
+	backups, err := readIndexes(snapshots)
+	if err == nil && len(backups) == 0 {
+		return nil, unreadable
+	}
+	return backups, err
 }
 
 // Expire deletes the backups that keep does not select, and whatever failed backups have left behind. It returns the

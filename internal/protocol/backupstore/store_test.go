@@ -7,12 +7,14 @@ import (
 	"encoding/pem"
 	"errors"
 	"io"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -194,17 +196,30 @@ func testUnreadableSnapshot(t *testing.T, s Store) {
 	if _, err := s.Expire(t.Context(), Retention{Last: 1}); !errors.Is(err, restic.ErrUnreadable) {
 		t.Errorf("error = %v, want %v", err, restic.ErrUnreadable)
 	}
-	_, err = s.List(t.Context())
-	must(t, errors.Join(err, os.WriteFile(names[0], content, 0o600)))
-	assertOnlyBackup(t, s, "first")
+	if backups, err := s.List(t.Context()); !errors.Is(err, restic.ErrUnreadable) {
+		t.Errorf("backups = %+v, %v, want %v", backups, err, restic.ErrUnreadable)
+	}
+	writeBackup(t, s, "second", firstTime.Add(time.Hour))
+	assertOnlyBackup(t, s, "second")
+	must(t, os.WriteFile(names[0], content, 0o600))
+	if backups, err := s.List(t.Context()); err != nil || len(backups) != 2 {
+		t.Errorf("backups after the repair = %+v, %v, want both", backups, err)
+	}
 }
 
-func TestStoreOnS3(t *testing.T) {
-	t.Parallel()
-	backend := s3mem.New()
+// openOnS3 returns a store with one backup in a bucket that refuses the requests that isDenied selects.
+func openOnS3(t *testing.T, backend *s3mem.Backend, isDenied func(*http.Request) bool) Store {
+	t.Helper()
 	must(t, backend.CreateBucket("bucket"))
-	server := httptest.NewTLSServer(gofakes3.New(backend).Server())
-	defer server.Close()
+	s3 := gofakes3.New(backend).Server()
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isDenied(r) {
+			http.Error(w, "<Error><Code>AccessDenied</Code><Message>Access Denied</Message></Error>", http.StatusForbidden)
+			return
+		}
+		s3.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
 	target := Target{
 		Location: server.URL + "/bucket/prefix/", AccessKey: "access", SecretKey: "secret", Region: "us-east-1",
 		CA: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})),
@@ -213,6 +228,26 @@ func TestStoreOnS3(t *testing.T) {
 	s := Open(target, "shop", password, t.TempDir())
 	must(t, s.Ensure(t.Context()))
 	writeBackup(t, s, "first", firstTime)
+	return s
+}
+
+// Restic 0.14 repeats each refused request, which takes over a minute.
+func TestLongRefusedListingIsNotAnEmptyTarget(t *testing.T) {
+	t.Parallel()
+	var denied atomic.Bool
+	s := openOnS3(t, s3mem.New(), func(r *http.Request) bool {
+		return denied.Load() && strings.HasSuffix(r.URL.Query().Get("prefix"), "/snapshots/")
+	})
+	denied.Store(true)
+	if backups, err := s.List(t.Context()); err == nil || !strings.Contains(err.Error(), "Access Denied") {
+		t.Errorf("backups = %+v, %v, want the refusal", backups, err)
+	}
+}
+
+func TestStoreOnS3(t *testing.T) {
+	t.Parallel()
+	backend := s3mem.New()
+	s := openOnS3(t, backend, func(*http.Request) bool { return false })
 	assertOnlyBackup(t, s, "first")
 	if _, err := backend.HeadObject("bucket", "prefix/modules/shop/config"); err != nil {
 		t.Errorf("the repository is not at prefix/modules/shop: %v", err)
