@@ -155,8 +155,8 @@ func (p *proposal) describeCompose(expansion *composefile.Expansion, o Options) 
 		}
 	}
 	p.Found = strings.Join(module.Compose.Files, ", ") + ": " + strings.Join(services, ", ")
-	if !schema.HasRoutes(module.Resources) {
-		p.addDecision("no service has a web port, so the module gets no address; name one with %s", o.Label(schema.OptionPort))
+	if !schema.HasRoutes(module.Resources) && !expansion.AwaitsProtection {
+		p.addDecision("no service has a web port that is meant for visitors, so the module gets no address; to make a port public, name it with %s", o.Label(schema.OptionPort))
 	}
 	for _, name := range slices.Sorted(maps.Keys(module.Compose.Variables)) {
 		value := module.Compose.Variables[name]

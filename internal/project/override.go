@@ -30,7 +30,7 @@ func (p *proposal) reviewOverride(ctx context.Context, source Source, module *sc
 	} else {
 		p.Notes = append(p.Notes, name+" is left out, as it is not uploaded")
 	}
-	if schema.HasRoutes(expansion.Module.Resources) {
+	if schema.HasRoutes(expansion.Module.Resources) || expansion.AwaitsProtection {
 		return false
 	}
 	merged, err := proposeWithOverride(ctx, source, *module, name, o)
@@ -39,7 +39,8 @@ func (p *proposal) reviewOverride(ctx context.Context, source Source, module *sc
 		return false
 	}
 	for _, service := range slices.Sorted(maps.Keys(merged.Routes)) {
-		if slices.Contains(expansion.Services, composefile.ServiceID(service)) && cmp.Or(merged.Primary, service) == service {
+		isMain := cmp.Or(merged.Primary, service) == service && len(merged.Routes[service]) > 0
+		if isMain && slices.Contains(expansion.Services, composefile.ServiceID(service)) {
 			module.Compose.Routes[service] = merged.Routes[service]
 			p.addDecision("port %d of %s is taken from %s; if it listens on another in production, name that with %s",
 				merged.Routes[service][0].Port, service, name, o.Label(schema.OptionPort))

@@ -1,7 +1,7 @@
 // Package composefile converts a Docker Compose project into a module: once with [Import], or at every commit with [Expand].
 //
 // Supported Compose keys, listed in keys.go, keep their meaning. Every other key is reported in a [Note].
-// [Import] fails if the conversion would lose a service or persistent data. A strict expansion also fails for the keys in strict.go.
+// A conversion fails if it would lose a service or persistent data, and for the keys in strict.go.
 //
 // Both use one loader. It resolves variables, "include" and "extends" itself, within a size limit; see flatten.go. compose-go,
 // the library that Docker Compose uses, then merges and validates the result, and has no file to open.

@@ -34,6 +34,8 @@ type Expansion struct {
 	Variables []Variable           // the variables that the project uses, in order
 	Files     []ConfigFile         // the uncommitted files that the project reads
 	Notes     []Note
+	// AwaitsProtection means that a service has no route because its labels restrict access. One of Notes has the remedy.
+	AwaitsProtection bool
 }
 
 // ConfigFile is an uncommitted file whose content comes from the module's config.
@@ -78,7 +80,6 @@ func expand(ctx context.Context, tree Tree, dir string, module *schema.Module, p
 	files := mapStrings(module.Compose.Files, func(name string) string { return path.Join(s.root, name) })
 	p := newProject(s, path.Dir(files[0]))
 	p.source, p.budget.limit, s.parseState = s, maxExpandedSize, p.parseState
-	p.strict = module.Compose.Strict
 	if err := p.loadSource(ctx, module, files); err != nil {
 		s.errs = []string{err.Error()}
 	} else {
@@ -137,6 +138,7 @@ func (c *converter) expandServices(ctx context.Context, module *schema.Module, p
 	c.applyStoredRoutes(module.Compose)
 	prepare(c)
 	c.checkRoutedServicesExist(module.Compose)
+	s.result.AwaitsProtection = c.reportGuards()
 	for _, service := range c.services {
 		if ctx.Err() == nil && c.budget.err == nil {
 			c.convertServiceToContainers(ctx, service)

@@ -279,7 +279,7 @@ func TestAccessToNodeNeedsGrants(t *testing.T) {
 	t.Parallel()
 	for service, want := range map[string]string{
 		"volumes: ['data:/a', './data:/b', './data/x:/c', '.:/d', './site:/e:ro', './db.sqlite:/f'], networks: [default, own], ports: ['53:53']": "",
-		"security_opt: [no-new-privileges], cap_drop: [ALL], labels: {a: b}, pid: host, ipc: host":                                               "",
+		"security_opt: [no-new-privileges], cap_drop: [ALL], labels: {a: b}":                                                                     "",
 
 		"volumes: ['/var/run/docker.sock:/s', '/etc/timezone:/t:ro']":   "path:/var/run/docker.sock read:/etc/timezone",
 		"volumes: ['/etc/localtime:/w', '/etc/localtime:/r:ro']":        "path:/etc/localtime",
@@ -328,7 +328,7 @@ func TestProposeRoutesOnlyWebPorts(t *testing.T) {
 		want     string
 	}{
 		{services: `web: {image: "a:1", ports: ["8080:3000", "9229:9229"]}, db: {image: "postgres:16", ports: ["5433:5432"]}`, want: ">web:3000"},
-		{services: `api: {image: "a:1", ports: ["8000:8000"]}, lb: {image: "nginx:1", ports: ["80:80", "443:443"]}`, want: ">lb:80 >api:8000"},
+		{services: `api: {build: ., ports: ["8000:8000"]}, lb: {image: "nginx:1", ports: ["80:80", "443:443"]}`, want: ">lb:80 >api:8000"},
 		{services: `git: {image: "a:1", ports: ["2222:22", "3000:3000"]}, admin: {image: "b:1", ports: ["127.0.0.1:81:80"]}`, want: ">git:3000 git@2222 admin@81"},
 		{services: `app: {image: "a:1", ports: ["7392:7392"]}`, want: ">app:7392"},
 		{services: `game: {image: "a:1", ports: ["25565:25565"]}, dns: {image: "a:1", ports: ["5000:5000/udp"]}`, want: "dns@5000 game@25565"},

@@ -68,11 +68,12 @@ func convertProject(ctx context.Context, options Options, placeholders *secretPl
 	}
 	c := newConverter(p)
 	c.module.Description = "From " + filepath.Base(options.Files[0])
+	c.root = c.moduleRoot()
 	if options.Routes {
 		c.collectDeclaredRoutes()
 		c.guessRoutes()
+		c.reportGuards()
 	}
-	c.root = c.moduleRoot()
 	c.collectPersistentDirectories(ctx)
 	for _, s := range c.services {
 		c.convertServiceToContainers(ctx, s)
@@ -103,6 +104,9 @@ type converter struct {
 	primary string // the service that gets the module's own host name; empty to choose one
 	size    int    // of the resources, as JSON
 
+	withheld map[string]*withheldRoutes // by service
+	images   map[string][]string        // results of imageNames, by service
+
 	updatePolicy schema.UpdatePolicy // of the services without their own
 
 	ids, secretNames, volumeNames, networkNames nameAllocator
@@ -112,6 +116,8 @@ func newConverter(p *project) *converter {
 	c := &converter{project: p, generated: map[string]string{}, mounts: map[[2]string][]mount{}, usedPorts: map[int]bool{}, module: &schema.Module{
 		Name: p.Name, Artifacts: map[string]schema.Artifact{}, OwnSecrets: map[string]schema.OwnSecret{},
 	}}
+	c.withheld = map[string]*withheldRoutes{}
+	c.images = map[string][]string{}
 	c.collectEnabledServices()
 	return c
 }
@@ -128,7 +134,6 @@ func (p *project) howToEnable(profile string) string {
 type diagnostics struct {
 	notes    []Note
 	failures []string
-	strict   bool // see reportDroppedKey
 }
 
 func (r *diagnostics) addWarning(keyPath, format string, args ...any) {

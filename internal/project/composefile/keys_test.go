@@ -86,7 +86,7 @@ func TestEveryKeyIsImportedOrReported(t *testing.T) {
 				with, err := importComposeText(t, strings.Replace(owner.file, "KEY", entry, 1), beside)
 				switch {
 				case err != nil:
-					if !regexp.MustCompile(`(?s)^cannot import.*\.` + key + `:|\.` + key + ` is not a Compose key`).MatchString(err.Error()) {
+					if !regexp.MustCompile(`(?s)^cannot import.*\.` + key + `[:.]|\.` + key + ` is not a Compose key`).MatchString(err.Error()) {
 						t.Errorf("%s: %v", entry, err)
 					}
 				case !bytes.Equal(mustMarshalJSON(t, with.Module), mustMarshalJSON(t, without.Module)):

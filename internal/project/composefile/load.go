@@ -135,9 +135,7 @@ func (p *project) parseComposeFiles(ctx context.Context, details types.ConfigDet
 	if err != nil {
 		return err
 	}
-	if p.strict {
-		p.failures = slices.DeleteFunc(p.failures, p.isInDisabledService)
-	}
+	p.failures = slices.DeleteFunc(p.failures, p.isInDisabledService)
 	for _, profile := range options.Profiles {
 		if profile != "*" && !slices.Contains(p.Services.GetProfiles(), profile) {
 			return fmt.Errorf("no service has the profile %q", profile)

@@ -72,9 +72,8 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 		orphaned = c.takeOrphanedRoutes(compose)
 	}
 	if hints.GuessRoutes {
-		if written = c.guessRoutes(); c.strict {
-			written = append(written, c.routePastProxies(hints.Port)...)
-		}
+		written = c.guessRoutes()
+		written = append(written, c.routePastProxies(hints.Port)...)
 	}
 	primary := c.choosePrimary()
 	if hints.Port != 0 {
@@ -83,7 +82,14 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 			c.addError("services", "no service can serve HTTP on port %d; pass the port that the web service listens on", hints.Port)
 			return
 		}
+		if hints.GuessRoutes && c.isGuarded(service) {
+			c.refuseUnprotectedRoute(service)
+			return
+		}
 		routes := slices.Clone(c.routes[service])
+		if len(routes) == 0 && c.isGuarded(service) {
+			routes = slices.Clone(c.withheld[service].routes)
+		}
 		if len(routes) == 0 {
 			routes = orphaned
 		}
@@ -93,7 +99,10 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 		routes[0].Port = port
 		primary, c.routes[service], written = service, routes, append(written, service)
 	}
-	if hints.Host != "" && primary == "" {
+	guarded := c.bestFrontEnd(func(s types.ServiceConfig) bool { return c.isGuarded(s.Name) })
+	if hints.Host != "" && primary == "" && guarded != "" {
+		c.refuseUnprotectedRoute(guarded)
+	} else if hints.Host != "" && primary == "" {
 		c.addError("services", "no service has a web port to serve %s; pass the port that the web service listens on", hints.Host)
 	} else if hints.Host != "" {
 		routes := slices.Clone(c.routes[primary])
@@ -113,8 +122,14 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 	}
 }
 
+// refuseUnprotectedRoute refuses to route a guarded service before its module exists, because only a module can be protected.
+func (c *converter) refuseUnprotectedRoute(service string) {
+	c.addError("services."+service, "a route would open the pages that %s restricts; launch without --port and --host, which prints how to protect them",
+		c.withheld[service].guards[0].source)
+}
+
 // findHintedPort returns the service that listens on a port or publishes it, and the port in its container. If there is
-// none, it returns the likeliest service that may listen on it.
+// none, it returns the likeliest service that may listen on it. A tool comes last, because it often has the application's port number.
 func (c *converter) findHintedPort(hinted int) (service string, port int) {
 	portOf := func(s types.ServiceConfig) (port int) {
 		for _, p := range s.Ports {
@@ -128,12 +143,21 @@ func (c *converter) findHintedPort(hinted int) (service string, port int) {
 		return c.canServe(s) && !isDatabase(s) && (!isDatabasePort(s, cmp.Or(portOf(s), hinted)) || !mayBeDatabase(s.Name+"/"+s.Image))
 	}
 	names := func(s types.ServiceConfig) bool {
-		isRouted := slices.ContainsFunc(c.routes[s.Name], func(r schema.Route) bool { return r.Port == hinted })
+		routes := slices.Concat(c.routes[s.Name], cmp.Or(c.withheld[s.Name], &withheldRoutes{}).routes)
+		isRouted := slices.ContainsFunc(routes, func(r schema.Route) bool { return r.Port == hinted })
 		return portOf(s) != 0 || isRouted || likelyWebPort(s) == hinted
 	}
-	service = c.bestFrontEnd(func(s types.ServiceConfig) bool { return mayServe(s) && names(s) })
-	if !slices.ContainsFunc(c.services, names) {
-		service = c.bestFrontEnd(func(s types.ServiceConfig) bool { return mayServe(s) && cmp.Or(c.choosePrimary(), s.Name) == s.Name })
+	isMain := func(s types.ServiceConfig) bool { return cmp.Or(c.choosePrimary(), s.Name) == s.Name }
+	isNamed := slices.ContainsFunc(c.services, names)
+	isNamedByTool := slices.ContainsFunc(c.services, func(s types.ServiceConfig) bool { return names(s) && mayServe(s) && c.isTool(s) })
+	for _, fits := range []func(types.ServiceConfig) bool{
+		func(s types.ServiceConfig) bool { return !c.isTool(s) && names(s) },
+		func(s types.ServiceConfig) bool {
+			return !c.isTool(s) && isMain(s) && (!isNamed || (isNamedByTool && likelyWebPort(s) == 0))
+		},
+		func(s types.ServiceConfig) bool { return names(s) || (!isNamed && isMain(s)) },
+	} {
+		service = cmp.Or(service, c.bestFrontEnd(func(s types.ServiceConfig) bool { return mayServe(s) && fits(s) }))
 	}
 	return service, cmp.Or(portOf(c.Services[service]), hinted)
 }

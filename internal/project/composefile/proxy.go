@@ -56,7 +56,7 @@ func (c *converter) routePastProxies(hintedPort int) (changed []string) {
 		case caddyHTTP.MatchString(config):
 		case service == "":
 			c.addDecision(where, "gets plain HTTP from the ingress; if it redirects that to HTTPS, turn the redirect off, or route the service behind it")
-		case isPlain, port == hintedPort:
+		case isPlain && !c.isTool(c.Services[service]) && !c.isGuarded(service), port == hintedPort:
 			c.routes[s.Name], c.routes[service], changed = []schema.Route{}, []schema.Route{{Port: port}}, append(changed, s.Name, service)
 			c.addDecision(where, "would redirect to HTTPS indefinitely, so the route leads past it to %s; the ingress serves HTTPS, and you can remove this service", service)
 		default:
@@ -69,8 +69,7 @@ func (c *converter) routePastProxies(hintedPort int) (changed []string) {
 
 func isProxy(s types.ServiceConfig) bool { return proxyImage.MatchString(imageName(s) + " " + s.Name) }
 
-// isBypassedProxy reports whether module.json has removed a proxy's routes in favour of another service.
-func (c *converter) isBypassedProxy(s types.ServiceConfig) bool {
-	routes, decided := c.routes[s.Name]
-	return c.strict && decided && len(routes) == 0 && isProxy(s) && c.choosePrimary() != ""
+// needsIngressPort reports whether a port is published on one that the ingress listens on.
+func needsIngressPort(p types.ServicePortConfig) bool {
+	return p.Published == "80" || p.Published == "443"
 }

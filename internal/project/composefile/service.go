@@ -147,23 +147,29 @@ func (c *containerConverter) convertResourceLimits() {
 	}
 }
 
-func (c *containerConverter) importLabels() {
-	labels := types.Mapping{}
-	for _, file := range c.service.LabelFiles {
+// readLabels returns a service's labels, with those of its label files.
+func (c *converter) readLabels(s types.ServiceConfig) types.Mapping {
+	labels, keyPath := types.Mapping{}, "services."+s.Name+".label_file"
+	for _, file := range s.LabelFiles {
 		if _, inside := c.moduleRelativePath(file); !inside && c.source == nil { // do not copy the content of an outside file into module.json, which is committed
-			c.addWarning(c.keyPath("label_file"), "not imported: %s is outside the module's directory", displayPath(file))
+			c.addError(keyPath, "%s is outside the module's directory, and its labels may restrict access; move it there, or remove the key", displayPath(file))
 			continue
 		}
 		env, err := c.readEnvFile(file, labels.Resolve, noVariables)
 		if err = cmp.Or(err, c.budget.spend(mappingSize(env.values), displayPath(file))); err != nil {
-			c.addError(c.keyPath("label_file"), "%v", err)
-			return
+			c.addError(keyPath, "%v", err)
+			break
 		}
 		for name, value := range env.values {
 			labels[name] = c.placeholders.mask(name, value) // the file may be .env
 		}
 	}
-	maps.Copy(labels, c.service.Labels)
+	maps.Copy(labels, s.Labels)
+	return labels
+}
+
+func (c *containerConverter) importLabels() {
+	labels := c.readLabels(c.service)
 	for name, value := range labels {
 		labels[name] = schema.Escape(value)
 	}

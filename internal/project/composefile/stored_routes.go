@@ -34,7 +34,7 @@ func (c *converter) hasService(name string) bool {
 	return enabled || disabled
 }
 
-// findSuccessor returns the only service without routes that publishes the ports of some routes, or "". A port that is not
+// findSuccessor returns the only service without routes that publishes the ports of some routes, or "". A tool or a port that is not
 // published for everyone does not count, so deleting the web service never exposes a private one.
 func (c *converter) findSuccessor(routes []schema.Route) string {
 	candidates := slices.DeleteFunc(slices.Clone(c.services), func(s types.ServiceConfig) bool {
@@ -43,8 +43,7 @@ func (c *converter) findSuccessor(routes []schema.Route) string {
 				return int(p.Target) == r.Port && p.Mode != "host" && !isLoopback(p)
 			})
 		}
-		_, decided := c.routes[s.Name]
-		return decided || !c.canServe(s) || slices.ContainsFunc(routes, lacksPort)
+		return !c.mayGuessRoute(s) || slices.ContainsFunc(routes, lacksPort)
 	})
 	if len(candidates) != 1 || len(routes) == 0 {
 		return ""

@@ -19,6 +19,7 @@ func TestStoredRoutesFollowARenamedService(t *testing.T) {
 		"two candidates":       {"a: {image: a:1, ports: [8000]}, b: {image: a:1, ports: [8000]}", 0, refused},
 		"private service":      {"admin: {image: a:1, expose: [8000]}", 0, refused},
 		"loopback service":     {"admin: {image: a:1, ports: ['127.0.0.1:9000:8000']}", 0, refused},
+		"admin page":           {"adminer: {image: adminer:5, ports: ['8080:8000']}", 0, refused},
 		"repaired with a port": {"site: {image: a:1}", 8000, routed},
 	} {
 		t.Run(name, func(t *testing.T) {

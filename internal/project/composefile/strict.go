@@ -2,6 +2,7 @@ package composefile
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -12,19 +13,20 @@ var essentialKeys = map[string]string{
 	"pre_stop": "", "propagation": "private rprivate", "recursive": "enabled", "runtime": "runc", "umask": "", "userns_mode": "", "uts": "",
 }
 
+// isolatingOption matches the options of a bridge network that restrict its traffic, in a printed map.
+var isolatingOption = regexp.MustCompile(`\.(enable_icc|enable_ip_masquerade):false|\.host_binding_ipv4:(127\.|::1)|\.gateway_mode_ipv[46]:isolated`)
+
 func isEssential(key string, value any) bool {
+	if key == "driver_opts" {
+		return isolatingOption.MatchString(fmt.Sprint(value))
+	}
 	harmless, listed := essentialKeys[key]
 	return listed && value != nil && !slices.Contains(append(strings.Fields(harmless), "", "[]"), fmt.Sprint(value))
 }
 
-// reportDroppedKey reports a dropped key that affects data or isolation. It is only a warning in an import, and in the modules that were
-// launched before compose.strict existed.
+// reportDroppedKey refuses an unsupported key that affects data or isolation.
 func (r *diagnostics) reportDroppedKey(keyPath, format string, args ...any) {
-	if r.strict {
-		r.addError(keyPath, "%s; this affects data or isolation, so remove the key if the project can run without it", fmt.Sprintf(format, args...))
-	} else {
-		r.addDecision(keyPath, format, args...)
-	}
+	r.addError(keyPath, "%s; this affects data or isolation, so remove the key if the project can run without it", fmt.Sprintf(format, args...))
 }
 
 // addDecision adds a warning that the user may have to act on.

@@ -175,7 +175,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a launch drops a Compose key that isolates a service",
-		file: "internal/project/composefile/strict.go", check: "if r.strict {", without: "if false {",
+		file: "internal/project/composefile/strict.go", check: "r.addError(keyPath", without: "r.addDecision(keyPath",
 		pkg: "builder/inspect/", test: "TestPlans",
 	},
 	{

@@ -41,7 +41,7 @@ func moduleImportCommand(a *cli.App) *cobra.Command {
 		Short: "Convert a Docker Compose project into a module.json",
 		Long: "Convert a Docker Compose project into one module, with a container for each service. Each Compose\n" +
 			"setting is either converted with the same meaning or reported in a warning. The import fails if it\n" +
-			"would lose a service or persistent data. Several files are merged in order. module.json is written\n" +
+			"would lose a service, data or isolation. Several files are merged in order. module.json is written\n" +
 			"beside the first file, or in the nearest parent directory that contains all the files that the\n" +
 			"module needs.\n\n" +
 			"A single file with a default name is merged with compose.override.yaml. If .env sets COMPOSE_FILE\n" +
