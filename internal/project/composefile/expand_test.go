@@ -333,7 +333,7 @@ func TestProposeRoutesOnlyWebPorts(t *testing.T) {
 		{services: `app: {image: "a:1", ports: ["7392:7392"]}`, want: ">app:7392"},
 		{services: `game: {image: "a:1", ports: ["25565:25565"]}, dns: {image: "a:1", ports: ["5000:5000/udp"]}`, want: "dns@5000 game@25565"},
 		{services: `db: {image: "mysql:8", ports: [{target: 3306, published: 3306, mode: host}]}`, want: "db@3306"},
-		{services: `a: {image: "a:1", ports: ["80:80"]}, b: {image: "a:1", ports: ["81:5000"]}`, hints: Hints{Port: 81, Host: "x.test"}, want: "x.test>b:5000 >a:80"},
+		{services: `a: {image: "a:1", ports: ["80:80"]}, b: {image: "a:1", ports: ["81:5000"]}`, hints: Hints{Port: 81, Host: "x.test"}, want: "x.test>b:5000"},
 		{services: `app: {image: "a:1"}, db: {image: "redis:7"}`, hints: Hints{Port: 4567}, want: ">app:4567"},
 		{services: `db: {image: "postgres:16", ports: ["5432:5432"]}`, hints: Hints{Port: 5432}, want: "error"},
 		{services: traefik("Host(`a.test`) && PathPrefix(`/api`) || Host(`b.localhost`)", ""), want: "a.test/api>web:81 >web:81"},

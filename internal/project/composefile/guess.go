@@ -83,6 +83,19 @@ func (c *converter) guessFrontEnd(sign portSign) string {
 	return name
 }
 
+// dropGuessedFrontEnd removes the guessed route of a service without a build, because the user has chosen another as the front end.
+// It returns the remaining services.
+func (c *converter) dropGuessedFrontEnd(guessed []string, chosen string) (kept []string) {
+	for _, service := range guessed {
+		if service != chosen && c.Services[service].Build == nil && len(c.routes[service]) > 0 {
+			delete(c.routes, service)
+			continue
+		}
+		kept = append(kept, service)
+	}
+	return kept
+}
+
 // isOnlyPortOfApplication reports whether the project publishes nothing else, and only the port's number suggests another
 // protocol. The author of a built service may have chosen any number.
 func (c *converter) isOnlyPortOfApplication(s types.ServiceConfig, p types.ServicePortConfig) bool {

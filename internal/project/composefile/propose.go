@@ -86,6 +86,7 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 			c.refuseUnprotectedRoute(service)
 			return
 		}
+		written = c.dropGuessedFrontEnd(written, service)
 		routes := slices.Clone(c.routes[service])
 		if len(routes) == 0 && c.isGuarded(service) {
 			routes = slices.Clone(c.withheld[service].routes)

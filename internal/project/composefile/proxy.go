@@ -73,3 +73,7 @@ func isProxy(s types.ServiceConfig) bool { return proxyImage.MatchString(imageNa
 func needsIngressPort(p types.ServicePortConfig) bool {
 	return p.Published == "80" || p.Published == "443"
 }
+
+func hasWebPort(s types.ServiceConfig) bool {
+	return slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return isWebPort(s, p) })
+}
