@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/internal/git/worktree"
@@ -17,16 +18,25 @@ import (
 // it lists. Windows PowerShell writes such a file with ">" and ">>".
 func checkIgnoreFiles(files map[string]worktree.File) error {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		base := path.Base(name)
+		meant := strings.TrimSuffix(name, ".txt") // Notepad adds it
+		base := path.Base(meant)
 		if base != ".dockerignore" && base != ".gitignore" {
+			continue
+		}
+		if base == ".gitignore" && !hasUntrackedFile(files, path.Dir(name)) {
+			continue
+		}
+		if _, exists := files[meant]; !exists && path.Dir(name) == "." { // elsewhere, it may be a template
+			return fmt.Errorf("%s is not read, so the files that it lists would be deployed; run: mv %[1]s %s", name, meant)
+		}
+		if name != meant {
 			continue
 		}
 		text, err := files[name].Read(upload.PartBytes)
 		if err != nil {
 			return err
 		}
-		isUnreadable := bytes.Contains(text, []byte{0}) || textfile.HasCRLineEnds(text)
-		if isUnreadable && (base == ".dockerignore" || hasUntrackedFile(files, path.Dir(name))) {
+		if bytes.Contains(text, []byte{0}) || textfile.HasCRLineEnds(text) {
 			return fmt.Errorf("%s has UTF-16 text or CR line ends, so the files that it lists would be deployed; save it as UTF-8 with LF", name)
 		}
 	}

@@ -10,10 +10,12 @@ import (
 
 func TestListRefusesAnIgnoreFileThatHasNoEffect(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct{ file, text string }{
-		"UTF-16":          {".gitignore", "\xff\xfek\x00e\x00y\x00"},
-		"appended UTF-16": {".dockerignore", "log\nk\x00e\x00y\x00"},
-		"CR line ends":    {".gitignore", "log\rkey\r"},
+	const unreadable = "ignore has UTF-16 text or CR line ends"
+	for name, c := range map[string]struct{ file, text, want string }{
+		"UTF-16":           {".gitignore", "\xff\xfek\x00e\x00y\x00", unreadable},
+		"appended UTF-16":  {".dockerignore", "log\nk\x00e\x00y\x00", unreadable},
+		"CR line ends":     {".gitignore", "log\rkey\r", unreadable},
+		"saved by Notepad": {".gitignore.txt", "key", "run: mv .gitignore.txt .gitignore"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -21,8 +23,8 @@ func TestListRefusesAnIgnoreFileThatHasNoEffect(t *testing.T) {
 			listAfter(t, dir, plainModule+"put key secret")
 			check(t, os.WriteFile(filepath.Join(dir, c.file), []byte(c.text), 0o600))
 			_, err := List(t.Context(), dir, "")
-			if want := c.file + " has UTF-16 text or CR line ends"; !strings.Contains(fmt.Sprint(err), want) {
-				t.Errorf("error = %v, want %q", err, want)
+			if !strings.Contains(fmt.Sprint(err), c.want) {
+				t.Errorf("error = %v, want %q", err, c.want)
 			}
 		})
 	}
