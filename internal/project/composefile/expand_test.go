@@ -278,8 +278,8 @@ func TestExpandErrorsNameLine(t *testing.T) {
 func TestAccessToNodeNeedsGrants(t *testing.T) {
 	t.Parallel()
 	for service, want := range map[string]string{
-		"volumes: ['data:/a', './data:/b', './data/x:/c', '.:/d', './site:/e:ro', './db.sqlite:/f'], networks: [default, own], ports: ['53:53']": "",
-		"security_opt: [no-new-privileges], cap_drop: [ALL], labels: {a: b}":                                                                     "",
+		"volumes: ['data:/a', './data:/b', './data/x:/c', '.:/d', './site:/e:ro', './db.sqlite:/d/db.sqlite'], networks: [default, own], ports: ['53:53']": "",
+		"security_opt: [no-new-privileges], cap_drop: [ALL], labels: {a: b}":                                                                               "",
 
 		"volumes: ['/var/run/docker.sock:/s', '/etc/timezone:/t:ro']":   "path:/var/run/docker.sock read:/etc/timezone",
 		"volumes: ['/etc/localtime:/w', '/etc/localtime:/r:ro']":        "path:/etc/localtime",
