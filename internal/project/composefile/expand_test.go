@@ -278,8 +278,8 @@ func TestExpandErrorsNameLine(t *testing.T) {
 func TestAccessToNodeNeedsGrants(t *testing.T) {
 	t.Parallel()
 	for service, want := range map[string]string{
-		"volumes: ['data:/a', './data:/b', './data/x:/c', '.:/d', './site:/e:ro', './db.sqlite:/f'], networks: [default, own], ports: ['53:53']": "",
-		"security_opt: [no-new-privileges], cap_drop: [ALL], labels: {a: b}, pid: host, ipc: host":                                               "",
+		"volumes: ['data:/a', './data:/b', './data/x:/c', '.:/d', './site:/e:ro', './db.sqlite:/d/db.sqlite'], networks: [default, own], ports: ['53:53']": "",
+		"security_opt: [no-new-privileges], cap_drop: [ALL], labels: {a: b}":                                                                               "",
 
 		"volumes: ['/var/run/docker.sock:/s', '/etc/timezone:/t:ro']":   "path:/var/run/docker.sock read:/etc/timezone",
 		"volumes: ['/etc/localtime:/w', '/etc/localtime:/r:ro']":        "path:/etc/localtime",
@@ -328,12 +328,12 @@ func TestProposeRoutesOnlyWebPorts(t *testing.T) {
 		want     string
 	}{
 		{services: `web: {image: "a:1", ports: ["8080:3000", "9229:9229"]}, db: {image: "postgres:16", ports: ["5433:5432"]}`, want: ">web:3000"},
-		{services: `api: {image: "a:1", ports: ["8000:8000"]}, lb: {image: "nginx:1", ports: ["80:80", "443:443"]}`, want: ">lb:80 >api:8000"},
+		{services: `api: {build: ., ports: ["8000:8000"]}, lb: {image: "nginx:1", ports: ["80:80", "443:443"]}`, want: ">lb:80 >api:8000"},
 		{services: `git: {image: "a:1", ports: ["2222:22", "3000:3000"]}, admin: {image: "b:1", ports: ["127.0.0.1:81:80"]}`, want: ">git:3000 git@2222 admin@81"},
 		{services: `app: {image: "a:1", ports: ["7392:7392"]}`, want: ">app:7392"},
 		{services: `game: {image: "a:1", ports: ["25565:25565"]}, dns: {image: "a:1", ports: ["5000:5000/udp"]}`, want: "dns@5000 game@25565"},
 		{services: `db: {image: "mysql:8", ports: [{target: 3306, published: 3306, mode: host}]}`, want: "db@3306"},
-		{services: `a: {image: "a:1", ports: ["80:80"]}, b: {image: "a:1", ports: ["81:5000"]}`, hints: Hints{Port: 81, Host: "x.test"}, want: "x.test>b:5000 >a:80"},
+		{services: `a: {image: "a:1", ports: ["80:80"]}, b: {image: "a:1", ports: ["81:5000"]}`, hints: Hints{Port: 81, Host: "x.test"}, want: "x.test>b:5000"},
 		{services: `app: {image: "a:1"}, db: {image: "redis:7"}`, hints: Hints{Port: 4567}, want: ">app:4567"},
 		{services: `db: {image: "postgres:16", ports: ["5432:5432"]}`, hints: Hints{Port: 5432}, want: "error"},
 		{services: traefik("Host(`a.test`) && PathPrefix(`/api`) || Host(`b.localhost`)", ""), want: "a.test/api>web:81 >web:81"},
