@@ -13,11 +13,11 @@ var (
 	// BackupTargetRemove stops all backups. It deletes nothing at the target.
 	BackupTargetRemove = Call[None, None]{"backups", "removeTarget", "mesh:backups:configure", Mutation}
 	// BackupPolicySet replaces the schedule, the retention and the excluded modules. Without a target, it accepts only
-	// the excluded modules, about whose missing backups the self-check then does not warn.
+	// the excluded modules, which then get no hourly restore points and no warning from the self-check.
 	BackupPolicySet = Call[BackupPolicy, BackupPolicy]{"backups", "setPolicy", "mesh:backups:configure", Mutation}
 	// BackupStatusShow returns the target, the policy and the state of each module's backups.
 	BackupStatusShow = Call[None, BackupStatus]{"backups", "status", "mesh:backups:read", Query}
-	// BackupStart backs up one module now, or everything that the schedule covers.
+	// BackupStart backs up one module now, or everything that the schedule covers. Without a target, it writes restore points.
 	BackupStart = Call[BackupModuleIn, BackupRuns]{"backups", "start", "mesh:backups:run", Mutation}
 	// BackupScan starts a run that reads the list of a module's backups from the target.
 	BackupScan = Call[BackupModuleIn, BackupRun]{"backups", "scan", "mesh:backups:run", Mutation}
@@ -126,7 +126,7 @@ type DataBackups struct {
 	Versions map[string]*BackupVersion `json:"versions,omitempty"`
 }
 
-// RestorePoint is a backup that Mesh wrote before it changed or deleted data. It stays on the nodes that had the data.
+// RestorePoint is a backup that Mesh wrote before it changed or deleted data, or for lack of a target. It stays on the nodes that had the data.
 type RestorePoint struct {
 	DataBackup
 	Reason  string    `json:"reason"`  // the step that it precedes, for display
@@ -135,7 +135,7 @@ type RestorePoint struct {
 	Undo string `json:"undo,omitempty"`
 	// WithVersion is set if undoing that step also returns to the point's version; see [RestoreIn.WithVersion].
 	WithVersion bool `json:"withVersion,omitempty"`
-	// Routine marks the point of a deploy, which a node deletes early if it needs the space.
+	// Routine marks the point of a deploy or of a backup without a target, which a node deletes early if it needs the space.
 	Routine bool `json:"routine,omitzero"`
 	// Leftover marks a point with one volume or database that the module did not use.
 	Leftover bool `json:"leftover,omitzero"`
@@ -174,6 +174,8 @@ type BackupPart struct {
 	Roles []string `json:"roles,omitempty"`
 	// Live is set if the files changed while they were read: pauseOff, pauseExpired, noSpace, otherWriter or copyFailed.
 	Live LiveCause `json:"live,omitempty"`
+	// DatabasesOnly is set if a restore point has only the databases in this volume or path. Its restore leaves the other files alone.
+	DatabasesOnly bool `json:"databasesOnly,omitzero"`
 	// Extras lists a database's extra databases. The part's size includes theirs.
 	Extras []ExtraDatabase `json:"extras,omitempty"`
 	// ICU is set if one of these databases has an ICU collation.
@@ -202,6 +204,9 @@ func DescribeParts(parts []BackupPart) string {
 	names := make([]string, len(parts))
 	for i, part := range parts {
 		names[i] = part.String()
+		if part.DatabasesOnly {
+			names[i] = "databases in " + names[i]
+		}
 		for _, extra := range part.Extras {
 			names[i] += " + " + extra.Name
 		}
@@ -294,7 +299,7 @@ type BackupRun struct {
 
 	// DataInPlace marks a failed restore or move that has taken effect. Repeating it would discard new writes.
 	DataInPlace bool `json:"dataInPlace,omitzero"`
-	// RestorePoint is the ID of the backup that undoes the run.
+	// RestorePoint is the ID of the backup that undoes the run, or of the point that a backup without a target has written.
 	RestorePoint string `json:"restorePoint,omitempty"`
 	// Skipped marks a failed trial that has found no fault in the backup, but could not check all of it.
 	Skipped bool `json:"skipped,omitzero"`

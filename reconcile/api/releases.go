@@ -183,7 +183,7 @@ type ReleaseStep struct {
 	RestorePoint string `json:"restorePoint,omitempty"`
 	// Undo is the command that returns to that point.
 	Undo string `json:"undo,omitempty"`
-	// MaxFileBytes is set if that point leaves out each larger volume or directory.
+	// MaxFileBytes is set if that point has only the databases of each larger volume or directory.
 	MaxFileBytes int64 `json:"maxFileBytes,omitzero"`
 	// SoakSeconds is how long the release watches this replica once it serves.
 	SoakSeconds float64 `json:"soakSeconds,omitzero"`
@@ -216,7 +216,7 @@ func (s ReleaseStep) String() string {
 		return "prepare " + s.Module + " on " + s.Node
 	case StepSave:
 		if s.MaxFileBytes > 0 {
-			return fmt.Sprintf("save the data of %s to a restore point, except any volume or directory over %dMB", s.Module, s.MaxFileBytes/1e6)
+			return fmt.Sprintf("save the data of %s to a restore point; of any volume or directory over %dMB, only its databases", s.Module, s.MaxFileBytes/1e6)
 		}
 		return "save the data of " + s.Module + " to a restore point"
 	case StepJob:

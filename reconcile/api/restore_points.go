@@ -12,7 +12,7 @@ var (
 	BackupErase = Call[BackupEraseIn, BackupEraseOut]{"backups", "erase", "mesh:modules:remove", Mutation}
 )
 
-// DefaultBackupTimeout is the time of a quick restore point. The plan of a deploy omits one that would clearly take longer, and says so.
+// DefaultBackupTimeout is how long a push of whole nodes waits for a restore point that precedes no release job.
 const DefaultBackupTimeout = 30 * time.Second
 
 // DatabaseDropRun is a run, and its result if it succeeds.

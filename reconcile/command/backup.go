@@ -84,6 +84,8 @@ type BackupIn struct {
 	Upload string `json:"upload,omitempty"`
 	// Routine lets the host evict that point when it needs the space. It requires [CapabilityRestorePoints].
 	Routine bool `json:"routine,omitzero"`
+	// Periodic marks a point that takes the place of a backup. The host evicts it before those of deploys.
+	Periodic bool `json:"periodic,omitzero"`
 	// BeforeJob marks a routine point that precedes a release job. It requires [CapabilityRetention].
 	BeforeJob bool `json:"beforeJob,omitzero"`
 	// KeepHours makes [BackupExpire] also keep the backups of that many hours. It requires [CapabilityRetention].
@@ -93,7 +95,7 @@ type BackupIn struct {
 	// KeepDatabases retains the PostgreSQL databases of the run's point on their server, in case a dump does not load. [BackupSave]
 	// then copies them, and [RestoreCommit] renames the replaced ones. It requires [CapabilityRetention].
 	KeepDatabases bool `json:"keepDatabases,omitzero"`
-	// MaxFileBytes makes [BackupSave] leave out each larger volume or path. It requires [CapabilityFileLimit].
+	// MaxFileBytes makes [BackupSave] save only the databases of each larger volume or path. It requires [CapabilityFileLimit].
 	MaxFileBytes int64 `json:"maxFileBytes,omitzero"`
 	// Partial lets [RestoreStage] leave out the parts of a PostgreSQL dump that fail. It requires [CapabilityPartialRestores].
 	Partial bool `json:"partial,omitzero"`

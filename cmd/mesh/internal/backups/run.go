@@ -97,7 +97,11 @@ func RunBackups(ctx context.Context, a *cli.App, client *apiclient.Client, in ap
 }
 
 func printWrittenBackup(a *cli.App, run api.BackupRun) {
-	fmt.Fprintf(a.Stdout, "wrote backup %s of %s\n", run.Backup, run.Module)
+	if run.RestorePoint == "" {
+		fmt.Fprintf(a.Stdout, "wrote backup %s of %s\n", run.Backup, run.Module)
+	} else {
+		fmt.Fprintf(a.Stdout, "wrote restore point %s of %s; with no backup target, it stays on the nodes that have the data\n", run.RestorePoint, run.Module)
+	}
 	if run.PausedMillis > 0 {
 		fmt.Fprintf(a.Stderr, "%s was paused for %s\n", run.Module, time.Duration(run.PausedMillis)*time.Millisecond)
 	}
@@ -109,7 +113,7 @@ func printWrittenBackup(a *cli.App, run api.BackupRun) {
 // PrintBackupStatus prints the backup target and the state of the backups.
 func PrintBackupStatus(a *cli.App, status api.BackupStatus) {
 	if status.Location == "" {
-		fmt.Fprintln(a.Stdout, "no backup target; choose one with: mesh backup target DIRECTORY|S3_URL --key-file recovery.key")
+		fmt.Fprintln(a.Stdout, "no backup target, only hourly restore points; choose one with: mesh backup target DIRECTORY|S3_URL --key-file recovery.key")
 		return
 	}
 	fmt.Fprintf(a.Stdout, "target:   %s\n", status.Location)

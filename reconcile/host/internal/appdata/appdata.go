@@ -56,6 +56,7 @@ type Runner struct {
 	BeforeSave func(ctx context.Context, in command.BackupIn, dir string) (Exported, error)
 
 	slots   classSlots
+	exports exportDumps
 	active  sync.Map // maps a commandSlot to its *activeCommand
 	evicted sync.Map // has the IDs of the evicted points that no result has reported yet
 }
@@ -253,7 +254,7 @@ func (t *task) saveParts(ctx context.Context) (out command.BackupOut, err error)
 			return out, err
 		}
 	}
-	t.files = fileSet{task: t}
+	t.files = fileSet{task: t, databases: map[string][]string{}}
 	t.leftOut = nil                                                      // of an attempt that found the disk full
 	err = t.forEachPart(ctx, func(c copier, ctx context.Context) error { //nolint:revive // has the signature of copier's methods
 		part, err := c.save(ctx)
@@ -268,9 +269,12 @@ func (t *task) saveParts(ctx context.Context) (out command.BackupOut, err error)
 	for i := range t.files.parts {
 		t.files.parts[i].Live = t.exported.Live
 	}
-	err = t.files.save(ctx)
-	out.Parts, out.PausedMillis = append(out.Parts, t.files.parts...), t.files.paused.Milliseconds()
-	return out, err
+	if err := t.files.save(ctx); err != nil {
+		return out, err
+	}
+	out.Parts = append(out.Parts, t.files.parts...)
+	out.PausedMillis = t.files.paused.Milliseconds()
+	return out, t.files.writeDatabaseLists()
 }
 
 func (t *task) revertParts(ctx context.Context) (kept []string, err error) {

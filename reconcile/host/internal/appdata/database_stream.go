@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/programs/provider/grants"
-	"github.com/mesh-control/mesh/internal/protocol/databasetool"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -84,11 +83,4 @@ func (d databaseStream) printLogin(to io.Writer) error {
 		}
 	}
 	return errors.Join(fmt.Errorf("no replica of %s has a login for the %s; run mesh deploy %[1]s", d.Module, d.part), err)
-}
-
-func (d databaseStream) export(ctx context.Context, to io.Writer) error {
-	if tool := d.grant.Part.Tool; tool != "" {
-		return d.exec(ctx, nil, to, tool, databasetool.Dump, d.part.Name)
-	}
-	return d.exec(ctx, nil, to, "pg_dump", "--username=postgres", "--format=custom", "--lock-wait-timeout=10min", "--dbname="+d.part.Name)
 }

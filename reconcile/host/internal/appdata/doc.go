@@ -13,6 +13,8 @@
 // Busy ones are copied on the node first, with a last pass while the module is paused; see package mirror. If that fails, they
 // are uploaded in place and marked, because a doubtful backup is better than none.
 //
+// A restore point may have only the databases of a large volume. Its restore puts them into a copy of the present files.
+//
 // # Databases
 //
 // A provider can bring its own tool for these steps; see package internal/protocol/databasetool. For PostgreSQL:

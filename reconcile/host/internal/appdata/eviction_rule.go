@@ -13,16 +13,32 @@ const (
 	maxWrittenPoints = 30
 	// maxIgnoredPoints applies to each container.
 	maxIgnoredPoints = 5
+	// maxPeriodicPoints applies to each module.
+	maxPeriodicPoints = 48
 )
 
 // pointKind lists the kinds of points that can be evicted, starting with the more valuable.
 type pointKind int
 
 const (
-	writtenPoint pointKind = iota // the only copy of files that a container wrote outside its volumes
-	routinePoint                  // a copy of a module's data from before a deploy
-	ignoredPoint                  // the files of a container that do not count as data
+	writtenPoint  pointKind = iota // the only copy of files that a container wrote outside its volumes
+	routinePoint                   // a copy of a module's data from before a deploy
+	periodicPoint                  // a copy that takes the place of a backup
+	ignoredPoint                   // the files of a container that do not count as data
 )
+
+// isTooMany reports whether a group has no room for its spare point with this number, counted from 1.
+func (k pointKind) isTooMany(number int) bool {
+	switch k {
+	case writtenPoint:
+		return number >= maxWrittenPoints
+	case periodicPoint:
+		return number >= maxPeriodicPoints
+	case ignoredPoint:
+		return number >= maxIgnoredPoints
+	}
+	return false
+}
 
 // localPoint is a restore point on this node that can be evicted.
 type localPoint struct {
@@ -53,10 +69,8 @@ func selectEvictions(points []localPoint, share int64, hasRoom func(freed int64)
 	older := map[pointGroup]int{}
 	for _, p := range spare {
 		older[p.group()]++
-		count := older[p.group()]
-		isTooMany := (p.kind == writtenPoint && count >= maxWrittenPoints) || (p.kind == ignoredPoint && count >= maxIgnoredPoints)
 		size := held.extraBytes(p)
-		if isTooMany || size >= share {
+		if p.kind.isTooMany(older[p.group()]) || size >= share {
 			evicted = append(evicted, p)
 			continue
 		}
@@ -95,12 +109,12 @@ func selectForSpace(spare []localPoint, bytes int64, isFull bool) (evicted []loc
 }
 
 // splitProtected separates each module's newest point of each group, and that of its last release job, from the spare ones.
-// An empty point protects nothing. Both results start with the most valuable.
+// An empty point protects nothing, and a torn one displaces no consistent one. Both results start with the most valuable.
 func splitProtected(points []localPoint) (protected, spare []localPoint) {
 	byValue := func(a, b localPoint) int { return cmp.Or(cmp.Compare(a.kind, b.kind), b.time.Compare(a.time)) }
 	for _, p := range slices.SortedStableFunc(slices.Values(points), byValue) {
 		supersedes := func(newer localPoint) bool {
-			return newer.group() == p.group() && (newer.BeforeJob || !p.BeforeJob)
+			return newer.group() == p.group() && (newer.BeforeJob || !p.BeforeJob) && (!newer.Torn || p.Torn)
 		}
 		if p.Empty || slices.ContainsFunc(protected, supersedes) {
 			spare = append(spare, p)

@@ -34,6 +34,13 @@ func TestSelectEvictions(t *testing.T) {
 	for i := range maxWrittenPoints + 1 {
 		many = append(many, written("shop", strconv.Itoa(i), 1))
 	}
+	hourly := func(id string, bytes int64) localPoint {
+		return localPoint{module: "shop", id: id, kind: periodicPoint, bytes: bytes}
+	}
+	var hours []localPoint
+	for i := range maxPeriodicPoints + 1 {
+		hours = append(hours, hourly(strconv.Itoa(i), 1))
+	}
 	for _, c := range []struct {
 		name    string
 		points  []localPoint // oldest first
@@ -53,6 +60,17 @@ func TestSelectEvictions(t *testing.T) {
 			name:   "the point of the last release job stays",
 			points: []localPoint{with(job, deploy("shop", "job 1", 200)), with(job, deploy("shop", "job 2", 200)), deploy("shop", "a", 200), deploy("shop", "b", 200)},
 			want:   []string{"a", "job 1"},
+		},
+		{
+			name:   "hourly points displace none of a deploy",
+			points: []localPoint{deploy("shop", "older", 60), deploy("shop", "newest", 200), hourly("1", 60), hourly("2", 200)},
+			want:   []string{"1"},
+		},
+		{name: "hourly points cover two days", points: hours, want: []string{"0"}},
+		{
+			name:   "a torn point does not replace a consistent one",
+			points: []localPoint{hourly("consistent", 200), with(routineInfo{Torn: true}, hourly("1", 200)), with(routineInfo{Torn: true}, hourly("2", 200))},
+			want:   []string{"1"},
 		},
 		{
 			name:   "an empty point does not replace one with data",

@@ -60,18 +60,47 @@ func (f fileCopier) save(ctx context.Context) (api.BackupPart, error) {
 	case !info.IsDir() && !info.Mode().IsRegular():
 		return part, nil
 	}
-	if f.MaxFileBytes > 0 && exceedsSize(path, f.MaxFileBytes) {
-		f.leftOut = append(f.leftOut, fmt.Sprintf("%s on %s", part, f.Node))
-		return api.BackupPart{}, nil
+	isLarge := f.MaxFileBytes > 0 && exceedsSize(path, f.fileLimit())
+	if isLarge || part.DatabasesOnly {
+		return api.BackupPart{}, f.addDatabases(ctx, path, isLarge)
 	}
 	resource, isVM := f.vmOfVolume(path)
 	if !isVM {
-		f.files.parts, f.files.paths = append(f.files.parts, part), append(f.files.paths, path)
+		f.files.add(part, path)
 		return api.BackupPart{}, nil
 	}
 	summary, err := f.backUpVM(ctx, resource, path)
 	part.Snapshot, part.Bytes = summary.Snapshot, summary.Bytes
 	return part, err
+}
+
+// fileLimit keeps the volumes of an hourly point within the space for spare points.
+func (f fileCopier) fileLimit() int64 {
+	if f.Periodic {
+		return min(f.MaxFileBytes, f.pointsLimit())
+	}
+	return f.MaxFileBytes
+}
+
+// addDatabases adds only the databases at path to the task's files.
+func (f fileCopier) addDatabases(ctx context.Context, path string, isLarge bool) error {
+	part := f.part.BackupPart
+	databases, err := listDatabases(ctx, path)
+	if err != nil {
+		return err
+	}
+	if len(databases) == 0 {
+		if isLarge {
+			f.leftOut = append(f.leftOut, fmt.Sprintf("%s on %s", part, f.Node))
+		}
+		return nil
+	}
+	part.DatabasesOnly = !slices.Contains(databases, ".")
+	if part.DatabasesOnly {
+		f.files.databases[path] = databases
+	}
+	f.files.add(part, path)
+	return nil
 }
 
 // staging holds the paths of a restore. All are on one file system, so that they can be renamed.

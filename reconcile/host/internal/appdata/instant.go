@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -26,9 +27,23 @@ var errOtherWriter = errors.New("a process outside the module's containers write
 // fileSet holds the volumes and paths that a command saves from one instant.
 type fileSet struct {
 	*task
-	parts  []api.BackupPart
-	paths  []string // of the parts
-	paused time.Duration
+	parts []api.BackupPart
+	paths []string // of the parts
+	// databases lists, by path, all that is saved of the parts with [api.BackupPart.DatabasesOnly].
+	databases map[string][]string
+	paused    time.Duration
+}
+
+func (s *fileSet) add(part api.BackupPart, path string) {
+	s.parts = append(s.parts, part)
+	s.paths = append(s.paths, path)
+}
+
+func (s *fileSet) trees() (trees []mirror.Tree) {
+	for _, path := range s.paths {
+		trees = append(trees, mirror.Tree{Root: path, Only: withJournals(s.databases[path])})
+	}
+	return trees
 }
 
 // save sets the parts' snapshots. If they cannot be from one instant, it saves the live files, and marks the parts.
@@ -36,10 +51,11 @@ func (s *fileSet) save(ctx context.Context) error {
 	if len(s.parts) == 0 {
 		return nil
 	}
+	defer s.removeCopies()
 	if s.PauseSeconds <= 0 {
 		return s.saveLive(ctx, api.LivePauseOff)
 	}
-	survey, err := mirror.TakeSurvey(ctx, s.paths...)
+	survey, err := mirror.TakeSurvey(ctx, s.trees()...)
 	if err != nil {
 		return err
 	}
@@ -51,7 +67,6 @@ func (s *fileSet) save(ctx context.Context) error {
 			return nil
 		}
 	}
-	defer s.removeCopies()
 	copies, err := s.copyInstant(ctx)
 	switch {
 	case ctx.Err() != nil:
@@ -81,7 +96,7 @@ func LiveCause(err error) api.LiveCause {
 
 // saveLive marks the parts only if something was written during the upload.
 func (s *fileSet) saveLive(ctx context.Context, cause api.LiveCause) error {
-	before, err := mirror.TakeSurvey(ctx, s.paths...)
+	before, err := mirror.TakeSurvey(ctx, s.trees()...)
 	if err != nil {
 		return err
 	}
@@ -99,11 +114,36 @@ func (s *fileSet) uploadInPlace(ctx context.Context, before mirror.Survey) (unch
 	if before.Mapped { // restic skips a file whose times are as in the host's last snapshot, so this one must never be that snapshot
 		host += "." + s.Run
 	}
-	if err := s.upload(ctx, host, s.paths); err != nil {
+	paths, err := s.copySelected(ctx)
+	if err != nil {
 		return false, err
 	}
-	after, err := mirror.TakeSurvey(ctx, s.paths...)
+	if err := s.upload(ctx, host, paths); err != nil {
+		return false, err
+	}
+	after, err := mirror.TakeSurvey(ctx, s.trees()...)
 	return after.UnchangedSince(before), err
+}
+
+// copySelected returns the paths of the parts, with a copy in place of each that is saved only in part.
+func (s *fileSet) copySelected(ctx context.Context) ([]string, error) {
+	paths := slices.Clone(s.paths)
+	for i, tree := range s.trees() {
+		if len(tree.Only) == 0 {
+			continue
+		}
+		m, err := mirror.New(ctx, tree, s.copyDirectory(tree.Root))
+		if err != nil {
+			return nil, err
+		}
+		if err := m.Update(ctx); err != nil {
+			return nil, err
+		}
+		if paths[i], err = m.Assemble(); err != nil {
+			return nil, err
+		}
+	}
+	return paths, nil
 }
 
 func (s *fileSet) upload(ctx context.Context, host string, paths []string) error {
@@ -122,8 +162,8 @@ func (s *fileSet) upload(ctx context.Context, host string, paths []string) error
 // copyInstant copies the files while the module runs, and completes the copies while it is paused. It returns their paths.
 func (s *fileSet) copyInstant(ctx context.Context) (copies []string, err error) {
 	mirrors := make([]*mirror.Mirror, len(s.paths))
-	for i, path := range s.paths {
-		if mirrors[i], err = mirror.New(ctx, path, s.copyDirectory(path)); err != nil {
+	for i, tree := range s.trees() {
+		if mirrors[i], err = mirror.New(ctx, tree, s.copyDirectory(tree.Root)); err != nil {
 			return nil, err
 		}
 		if err := mirrors[i].Update(ctx); err != nil { // before the next one checks the free space
@@ -155,7 +195,7 @@ func (s *fileSet) copyInstant(ctx context.Context) (copies []string, err error) 
 
 func (s *fileSet) finishPaused(ctx context.Context, mirrors []*mirror.Mirror) error {
 	if s.Machine.RunsService(s.Module) { // it is not paused, and no time shows its writes to a mapped file
-		if survey, err := mirror.TakeSurvey(ctx, s.paths...); err != nil {
+		if survey, err := mirror.TakeSurvey(ctx, s.trees()...); err != nil {
 			return err
 		} else if survey.Mapped {
 			return errOtherWriter

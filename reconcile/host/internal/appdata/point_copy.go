@@ -24,33 +24,47 @@ const replacedList = "replaced-files"
 
 // LimitPoint makes a restore from a point return only the named files of dir, and leave its other files as they are.
 func LimitPoint(stateDir, module, point, dir string, names []string) error {
-	list := strings.Join(append([]string{resolveLinks(dir)}, names...), "\x00")
 	name := filepath.Join(PointsPath(stateDir), module+"."+point, replacedList)
-	if err := files.Write(name, []byte(list), 0o600, files.KeepOwner); err != nil {
+	if err := files.Write(name, encodeReplacedList(resolveLinks(dir), names), 0o600, files.KeepOwner); err != nil {
 		return fmt.Errorf("list the replaced files in restore point %s: %w", point, err)
 	}
 	return nil
 }
 
+func encodeReplacedList(dir string, names []string) []byte {
+	return []byte(strings.Join(append([]string{dir}, names...), "\x00"))
+}
+
 // stageReplacedList passes a point's list on to the swap. A volume that has lost all its files is restored whole.
 func (f fileCopier) stageReplacedList(s staging) error {
-	if f.Point == "" || f.FromModule != "" {
+	present, _ := os.ReadDir(s.live) // it may not exist
+	if f.Point == "" || len(present) == 0 {
 		return nil
 	}
-	list, err := os.ReadFile(filepath.Join(f.pointDirectory(f.Module, f.Point), replacedList))
+	list, err := os.ReadFile(f.databaseList(f.part.Snapshot))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		list, err = f.readCopyList(s.live)
 	}
-	if err != nil {
+	if err != nil || list == nil {
 		return err
 	}
-	dir, _, _ := strings.Cut(string(list), "\x00")
-	present, _ := os.ReadDir(s.live) // it may not exist
-	if dir != resolveLinks(s.live) || len(present) == 0 {
-		return nil
+	return files.Write(filepath.Join(s.dir, replacedList), list, 0o600, files.KeepOwner)
+}
+
+// readCopyList returns nil unless the point is that of a copy into live.
+func (f fileCopier) readCopyList(live string) ([]byte, error) {
+	list, err := os.ReadFile(filepath.Join(f.pointDirectory(f.Module, f.Point), replacedList))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if dir, _, _ := strings.Cut(string(list), "\x00"); dir != resolveLinks(live) || f.FromModule != "" {
+		return nil, nil
 	}
 	f.notes = append(f.notes, "only the files that the copy replaced in the "+f.part.String()+" are restored")
-	return files.Write(filepath.Join(s.dir, replacedList), list, 0o600, files.KeepOwner)
+	return list, nil
 }
 
 // The directories that mergeReplaced adds to a staging directory.
@@ -101,7 +115,12 @@ func (s staging) copyLive(ctx context.Context) error {
 	if err := os.RemoveAll(merged); err != nil {
 		return err
 	}
-	m, err := mirror.New(ctx, s.live, filepath.Join(s.dir, "mirror"))
+	live := mirror.Tree{Root: s.live}
+	dir := filepath.Join(s.dir, "mirror")
+	m, err := mirror.New(ctx, live, dir)
+	if errors.Is(err, mirror.ErrNoSpace) { // a revert then keeps the writes to the files that were not restored
+		m, err = mirror.NewLinked(live, dir)
+	}
 	if err != nil {
 		return err
 	}
@@ -119,8 +138,15 @@ func (s staging) copyLive(ctx context.Context) error {
 func returnFile(root *os.Root, name string) error {
 	saved := path.Join(savedTree, name)
 	merged := path.Join(mergedTree, name)
-	if _, err := root.Lstat(saved); errors.Is(err, fs.ErrNotExist) { // it appeared after the point was written
+	info, err := root.Lstat(saved)
+	if errors.Is(err, fs.ErrNotExist) { // it appeared after the point was written
 		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		return returnTree(root, name)
 	}
 	suffixes := []string{""}
 	if mountdata.IsDatabase(root, saved) || mountdata.IsDatabase(root, merged) {
@@ -138,6 +164,23 @@ func returnFile(root *os.Root, name string) error {
 		}
 	}
 	return nil
+}
+
+// returnTree replaces the data directory of a database server as a whole.
+func returnTree(root *os.Root, dir string) error {
+	if err := root.RemoveAll(path.Join(mergedTree, dir)); err != nil {
+		return err
+	}
+	return fs.WalkDir(root.FS(), path.Join(savedTree, dir), func(saved string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		name := strings.TrimPrefix(saved, savedTree+"/")
+		if entry.IsDir() {
+			return returnDirectory(root, name)
+		}
+		return root.Link(saved, path.Join(mergedTree, name))
+	})
 }
 
 // returnDirectory creates a directory that the application has deleted since the copy.

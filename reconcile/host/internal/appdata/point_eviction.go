@@ -17,13 +17,15 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
 )
 
-// routineMarker is a file in each complete point of a deploy. It holds a [routineInfo], or nothing if an earlier release wrote it.
+// routineMarker is a file in each complete point of a deploy or of the schedule. It holds a [routineInfo], or nothing if an earlier release wrote it.
 const routineMarker = "routine"
 
 // routineInfo is what the eviction rule and later points must know about the point of a deploy.
 type routineInfo struct {
-	BeforeJob bool `json:"beforeJob"` // it precedes a release job
-	Empty     bool `json:"empty"`     // its parts have no content
+	BeforeJob bool `json:"beforeJob"`         // it precedes a release job
+	Empty     bool `json:"empty"`             // its parts have no content
+	Periodic  bool `json:"periodic,omitzero"` // see [command.BackupIn.Periodic]
+	Torn      bool `json:"torn,omitzero"`     // its files are not from one instant
 	// Reusable names the parts whose files a later point can share.
 	Reusable []string `json:"reusable,omitempty"`
 }
@@ -43,7 +45,7 @@ func commandSlot(module string, routine bool) string {
 	return module
 }
 
-// listEvictable returns the complete points of deploys and of written files. Those of removals and restores only expire.
+// listEvictable returns the complete points of deploys, of the schedule and of written files. Those of removals and restores only expire.
 func (r *Runner) listEvictable() (points []localPoint) {
 	entries, _ := os.ReadDir(PointsPath(r.StateDir)) // the next point tries again
 	for _, entry := range entries {
@@ -59,6 +61,9 @@ func (r *Runner) listEvictable() (points []localPoint) {
 			p.kind = routinePoint
 			if files.ReadJSON(marker, &p.routineInfo) != nil {
 				p.BeforeJob = true // most points of earlier releases were
+			}
+			if p.Periodic {
+				p.kind = periodicPoint
 			}
 		case exists(filepath.Join(dir, writtenIndex)):
 			p.readWrittenIndex(dir)
@@ -92,13 +97,17 @@ func (p *localPoint) readWrittenIndex(dir string) {
 	}
 }
 
-// saveAndEvict writes a point. If the disk is full, it tries once more without the spare points of deploys.
+// saveAndEvict writes a point. If the disk is full, it tries once more without the spare points that are no more valuable.
 func (t *task) saveAndEvict(ctx context.Context, dir string) (command.BackupOut, error) {
 	isFull := func(err error) bool {
 		return errors.Is(err, mirror.ErrNoSpace) || errors.Is(err, restic.ErrFull) || errors.Is(err, syscall.ENOSPC)
 	}
+	expendable := routinePoint
+	if t.Periodic {
+		expendable = periodicPoint
+	}
 	out, err := t.savePoint(ctx, dir)
-	if isFull(err) && t.evictPoints(routinePoint, 0) {
+	if isFull(err) && t.evictPoints(expendable, 0) {
 		out, err = t.savePoint(ctx, dir)
 	}
 	switch {
@@ -106,9 +115,10 @@ func (t *task) saveAndEvict(ctx context.Context, dir string) (command.BackupOut,
 		return out, command.Refuse(command.Refused, "%v", err)
 	case err != nil:
 		return out, err
-	case t.Routine:
+	case t.Routine, t.Periodic:
 		hasContent := slices.ContainsFunc(out.Parts, func(part api.BackupPart) bool { return part.Bytes > 0 })
-		info := routineInfo{BeforeJob: t.BeforeJob, Empty: !hasContent, Reusable: listReusable(out.Parts)}
+		isTorn := slices.ContainsFunc(out.Parts, func(part api.BackupPart) bool { return part.Live != "" })
+		info := routineInfo{BeforeJob: t.BeforeJob, Empty: !hasContent, Periodic: t.Periodic, Torn: isTorn, Reusable: listReusable(out.Parts)}
 		if err := files.WriteJSON(filepath.Join(dir, routineMarker), info); err != nil {
 			return out, err
 		}
@@ -135,12 +145,12 @@ func (r *Runner) takeEvicted() []string {
 	return ids
 }
 
-// evictPoints deletes the points of one kind, and of ignored files, that [selectEvictions] selects, except those in use.
-// It reports whether there were any.
+// evictPoints deletes the points of one kind, of the schedule and of ignored files that [selectEvictions] selects, except those in
+// use. It reports whether there were any.
 func (r *Runner) evictPoints(kind pointKind, share int64) (freed bool) {
 	hasRoom := func(freed int64) bool { return mirror.CheckSpace(r.StateDir, -freed) == nil }
 	for _, p := range selectEvictions(r.listEvictable(), share, hasRoom) {
-		if (p.kind == kind || p.kind == ignoredPoint) && r.evict(p) {
+		if (p.kind == kind || p.kind >= periodicPoint) && r.evict(p) {
 			freed = true
 		}
 	}

@@ -32,7 +32,12 @@ func (t *task) runOnPoint(ctx context.Context, kind string) (out command.BackupO
 	t.store = backupstore.Open(backupstore.Target{Location: dir}, t.backupOwner(), restic.PublicPassword, "")
 	switch kind {
 	case command.BackupSave.Name:
-		return t.saveAndEvict(ctx, dir)
+		out, err = t.saveAndEvict(ctx, dir)
+		if err != nil || !t.Routine {
+			return out, err
+		}
+		// The release continues next. Its migration would wait for the locks of an export, and every query behind the migration.
+		return out, t.exports.wait(ctx, t.Module)
 	case command.RestoreStage.Name:
 		if !exists(dir) {
 			return out, fmt.Errorf("restore point %s is not on %s; choose a backup from mesh backup ls %s", t.Point, t.Node, t.Module)

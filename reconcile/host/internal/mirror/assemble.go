@@ -27,7 +27,7 @@ func (m *Mirror) Assemble() (string, error) {
 			return "", fmt.Errorf("set the owner, mode and attributes of the copy of %q: %w", n.path, err)
 		}
 	}
-	return filepath.Join(tree, filepath.Base(m.source)), os.RemoveAll(filepath.Join(m.dir, "inodes"))
+	return filepath.Join(tree, filepath.Base(m.source.Root)), os.RemoveAll(filepath.Join(m.dir, "inodes"))
 }
 
 func (m *Mirror) create(path string, f *file) error {

@@ -47,6 +47,9 @@ func supportsReflinks(dir string) bool {
 }
 
 func (m *Mirror) copyContent(ctx context.Context, source *os.File, path string, size int64) error {
+	if m.hardLinks {
+		return linkContent(source, path)
+	}
 	target, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
@@ -56,6 +59,14 @@ func (m *Mirror) copyContent(ctx context.Context, source *os.File, path string, 
 		err = m.blocks.update(ctx, source, target, size)
 	}
 	return errors.Join(err, target.Close())
+}
+
+func linkContent(source *os.File, path string) error {
+	err := unix.Linkat(unix.AT_FDCWD, fmt.Sprint("/proc/self/fd/", source.Fd()), unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW)
+	if errors.Is(err, unix.EEXIST) { // the tree has another name for the file
+		return nil
+	}
+	return err
 }
 
 // blockCopier writes only the blocks that differ, which also preserves holes.

@@ -17,11 +17,13 @@ const SettleTime = 2 * time.Second
 
 // Mirror is a copy of a file or directory.
 type Mirror struct {
-	source, dir string
-	reflinks    bool
-	files       map[inode]*file
-	names       []name // from the last pass, each directory before its contents
-	blocks      blockCopier
+	source    Tree
+	dir       string
+	hardLinks bool
+	reflinks  bool
+	files     map[inode]*file
+	names     []name // from the last pass, each directory before its contents
+	blocks    blockCopier
 }
 
 // file is what a pass has read from an inode, apart from its content.
@@ -42,12 +44,12 @@ type name struct {
 
 // New prepares a copy of source in dir, which it empties. It returns [ErrNoSpace] if the copy would not fit. The caller must
 // remove dir, even after an error.
-func New(ctx context.Context, source, dir string) (*Mirror, error) {
-	m := &Mirror{source: source, dir: dir, files: map[inode]*file{}, blocks: blockCopier{dir: dir}}
-	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Join(dir, "inodes"), 0o700)); err != nil {
+func New(ctx context.Context, source Tree, dir string) (*Mirror, error) {
+	m, err := prepare(source, dir)
+	if err != nil {
 		return nil, err
 	}
-	if m.reflinks = SameFileSystem(source, dir) && supportsReflinks(dir); m.reflinks {
+	if m.reflinks = SameFileSystem(source.Root, dir) && supportsReflinks(dir); m.reflinks {
 		return m, CheckSpace(dir, 0)
 	}
 	survey, err := TakeSurvey(ctx, source)
@@ -55,6 +57,26 @@ func New(ctx context.Context, source, dir string) (*Mirror, error) {
 		return nil, err
 	}
 	return m, CheckSpace(dir, survey.Bytes)
+}
+
+// NewLinked is like [New], but the copy has hard links to the files of source, and so needs no space. It allows only one pass.
+func NewLinked(source Tree, dir string) (*Mirror, error) {
+	m, err := prepare(source, dir)
+	if err != nil {
+		return nil, err
+	}
+	m.hardLinks = true
+	return m, nil
+}
+
+func prepare(source Tree, dir string) (*Mirror, error) {
+	if err := os.RemoveAll(dir); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(filepath.Join(dir, "inodes"), 0o700); err != nil {
+		return nil, err
+	}
+	return &Mirror{source: source, dir: dir, files: map[inode]*file{}, blocks: blockCopier{dir: dir}}, nil
 }
 
 func (m *Mirror) contentPath(i inode) string {

@@ -25,7 +25,7 @@ func must(t *testing.T, errs ...error) {
 
 func newMirror(t *testing.T, source string) *Mirror {
 	t.Helper()
-	m, err := New(t.Context(), source, t.TempDir())
+	m, err := New(t.Context(), Tree{Root: source}, t.TempDir())
 	must(t, err)
 	return m
 }
@@ -61,7 +61,7 @@ func wantExactCopy(t *testing.T, m *Mirror) {
 	}
 	path, err := m.Assemble()
 	must(t, err)
-	if got, want := describe(t, path), describe(t, m.source); got != want {
+	if got, want := describe(t, path), describe(t, m.source.Root); got != want {
 		t.Errorf("copy:\n%swant:\n%s", got, want)
 	}
 }
@@ -120,10 +120,10 @@ func TestMirrorFindsWritesThatKeepTheModificationTime(t *testing.T) {
 	time.Sleep(SettleTime)
 	m := newMirror(t, source)
 	must(t, m.Update(t.Context()))
-	before, err := TakeSurvey(t.Context(), source)
+	before, err := TakeSurvey(t.Context(), Tree{Root: source})
 	memory[0] = '2'
 	must(t, err, unix.Munmap(memory))
-	after, err := TakeSurvey(t.Context(), source)
+	after, err := TakeSurvey(t.Context(), Tree{Root: source})
 	if must(t, err); after.UnchangedSince(before) {
 		t.Error("the surveys show no change, want one for the mapped file")
 	}
@@ -145,12 +145,12 @@ func TestFinishReportsALaterWriteToASingleFile(t *testing.T) {
 func TestMirrorNeverFillsTheDisk(t *testing.T) {
 	source, disk := t.TempDir(), t.TempDir()
 	testenv.Disk(t, disk, "size=110m")
-	m, err := New(t.Context(), source, disk+"/copy")
+	m, err := New(t.Context(), Tree{Root: source}, disk+"/copy")
 	must(t, err, os.WriteFile(source+"/grown", []byte(strings.Repeat("x", 20<<20)), 0o600))
 	if err := m.Update(t.Context()); !errors.Is(err, ErrNoSpace) {
 		t.Errorf("Update: error = %v, want %v", err, ErrNoSpace)
 	}
-	if _, err := New(t.Context(), source, disk+"/copy"); !errors.Is(err, ErrNoSpace) {
+	if _, err := New(t.Context(), Tree{Root: source}, disk+"/copy"); !errors.Is(err, ErrNoSpace) {
 		t.Errorf("New: error = %v, want %v", err, ErrNoSpace)
 	}
 }

@@ -21,12 +21,12 @@ type Survey struct {
 	digest  [sha256.Size]byte
 }
 
-// TakeSurvey surveys the trees at roots.
-func TakeSurvey(ctx context.Context, roots ...string) (s Survey, err error) {
+// TakeSurvey surveys trees.
+func TakeSurvey(ctx context.Context, trees ...Tree) (s Survey, err error) {
 	const statBlockSize = 512
 	mapped, hash := mappedInodes(), sha256.New()
-	for _, root := range roots {
-		_, err := walk(ctx, root, func(e *entry) error {
+	for _, tree := range trees {
+		_, err := walk(ctx, tree, func(e *entry) error {
 			s.Bytes += e.stat.Blocks * statBlockSize
 			s.Mapped = s.Mapped || (e.is(unix.S_IFREG) && mapped[e.stat.Ino])
 			if e.changed().After(s.Changed) {

@@ -48,23 +48,28 @@ func (e *entry) open() (*os.File, error) {
 
 type walker struct {
 	visit    func(*entry) error
+	selected selection
 	vanished bool
 }
 
-// walk visits root and everything below it except sockets, in order and each directory before its contents. It skips the entries
+// walk visits a tree's root and everything selected below it except sockets, in order and each directory before its contents. It skips the entries
 // that disappear meanwhile, and reports whether there were any.
-func walk(ctx context.Context, root string, visit func(*entry) error) (vanished bool, err error) {
-	parent, err := os.Open(filepath.Dir(root))
+func walk(ctx context.Context, tree Tree, visit func(*entry) error) (vanished bool, err error) {
+	parent, err := os.Open(filepath.Dir(tree.Root))
 	if err != nil {
 		return false, err
 	}
 	defer parent.Close()
-	w := walker{visit: visit}
-	err = w.walk(ctx, &entry{path: filepath.Base(root), dir: int(parent.Fd())})
+	w := walker{visit: visit, selected: tree.selection()}
+	err = w.walk(ctx, &entry{path: filepath.Base(tree.Root), dir: int(parent.Fd())}, false)
 	return w.vanished, err
 }
 
-func (w *walker) walk(ctx context.Context, e *entry) error {
+func (w *walker) walk(ctx context.Context, e *entry, inSelected bool) error {
+	isSelected, isOnPath := w.selected[e.path]
+	if !inSelected && !isOnPath {
+		return nil
+	}
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
@@ -92,7 +97,7 @@ func (w *walker) walk(ctx context.Context, e *entry) error {
 	slices.Sort(names)
 	fd := int(dir.Fd())
 	for _, name := range names {
-		if err := w.walk(ctx, &entry{path: e.path + "/" + name, dir: fd}); errors.Is(err, fs.ErrNotExist) {
+		if err := w.walk(ctx, &entry{path: e.path + "/" + name, dir: fd}, inSelected || isSelected); errors.Is(err, fs.ErrNotExist) {
 			w.vanished = true
 		} else if err != nil {
 			return err

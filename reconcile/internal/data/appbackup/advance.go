@@ -149,12 +149,14 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	}
 	switch r.Kind {
 	case api.RunBackup:
+		if err := r.finishPoint(ctx, tx); err != nil {
+			return err
+		}
 		if r.GaveWay {
 			return resumeDue(ctx, tx, r.Module)
 		}
 		if r.Failure == "" {
-			r.Message = api.DataBackup{ID: r.ID, Parts: r.Saved}.Inconsistency()
-			r.addToMessage(slices.Concat(r.Notes, r.meshGaps()))
+			r.concludeBackup()
 		}
 		if err := r.updateDue(ctx, tx); err != nil {
 			return err
@@ -190,6 +192,23 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		}
 	}
 	return errors.Join(r.resumeSchedule(ctx, tx), r.c.Events.Publish(ctx, tx, r.outcomeEvent()))
+}
+
+// concludeBackup fails a backup that is torn or may be incomplete. What it has saved stays listed, because that is better than nothing.
+func (r *run) concludeBackup() {
+	r.Message = api.DataBackup{ID: r.ID, Parts: r.Saved}.Inconsistency()
+	if torn := r.describeTornFiles(); torn != "" {
+		r.State = api.RunFailed
+		r.Message = torn
+	}
+	if r.ScanFailed && r.By != scheduleCaller { // the next scheduled one has what the node reports meanwhile
+		r.State = api.RunFailed
+	}
+	if r.isLocalBackup() && !r.HasPoint && r.By != scheduleCaller {
+		r.State = api.RunFailed
+		r.Message = nothingSaved
+	}
+	r.addToMessage(slices.Concat(r.Notes, r.meshGaps()))
 }
 
 // finishChange ends the hold of a restore or move, and adds to its message what the operator must know or do.

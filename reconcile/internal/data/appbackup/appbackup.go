@@ -69,6 +69,7 @@ func Extension(config Config) extension.Extension {
 			{Name: workAdvance, ShardBy: extension.ShardNone, Run: s.advance},
 			{Name: workRecover, ShardBy: extension.ShardNone, Run: s.advanceRecovery},
 			{Name: workTrials, ShardBy: extension.ShardNone, Run: startDueTrial, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Minute}}},
+			{Name: workPoints, ShardBy: extension.ShardNone, Run: schedulePoints, Periodic: []extension.Periodic{{Key: "all", Every: pointCheckInterval}}},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
 		},
 		StatusHandlers: []extension.StatusHandler{detectConflicts, handleReturn, listWrittenPoints, forgetReportedEvictions, awaitReplacedNode},

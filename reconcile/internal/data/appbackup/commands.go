@@ -33,6 +33,8 @@ const (
 	acceptTimeout = 15 * time.Minute
 )
 
+const nothingSaved = "none of the module's data exists"
+
 func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error) {
 	if err := r.chooseMember(ctx, tx, s); err != nil {
 		return err
@@ -42,6 +44,7 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 		return err
 	}
 	in.Partial = s.Partial
+	in.Periodic = r.isLocalBackup()
 	if r.Saving != nil && slices.ContainsFunc(s.Parts, survey.IsFile) {
 		in.MaxFileBytes = r.Saving.MaxFileBytes
 	}
@@ -104,7 +107,7 @@ func (r *run) commandKey(s step) string {
 func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []command.BackupPart, err error) {
 	if s.Action == command.BackupRecord.Name {
 		if len(r.Saved) == 0 {
-			return nil, failure("none of the module's data exists")
+			return nil, failure(nothingSaved)
 		}
 		if err := r.checkNothingVanished(ctx, tx); err != nil {
 			return nil, err

@@ -1,36 +1,64 @@
 package appbackup
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestInconsistentBackupIsReportedUntilThePauseIsOff(t *testing.T) {
+func TestBackupRepeatsItsFilesWithALongerPause(t *testing.T) {
 	m := newMesh(t)
+	m.hosts["n1"].copySeconds = 30
+	m.wantRun(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], "",
+		"n2 backup.save, n1 backup.save, n1 backup.save, n2 backup.record, n2 backup.expire")
+	if got := m.stored["shop"][0]; len(got.Parts) != 2 || got.Inconsistency() != "" {
+		t.Errorf("backup = %+v, want the database and the volume from one instant", got)
+	}
+
+	m.record(application("shop", "2", withVolume))
+	m.release(deployShop)
+	if got := m.wantPoints(allOfShop)[0].Inconsistency(); got != "" {
+		t.Errorf("inconsistency of the deploy's point = %q, want none", got)
+	}
+}
+
+func TestTornBackupFailsAndKeepsTheLastConsistentOne(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	consistent := m.stored["shop"][0].ID
 	n1 := m.hosts["n1"]
-	backUp := func(wantPause int) api.BackupRun {
+	backUp := func(wantState string, wantPause int, wantKept ...string) api.BackupRun {
 		t.Helper()
-		run := m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunSucceeded, "may be inconsistent")
+		run := m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], wantState, "may be inconsistent")
 		if n1.pauseSeconds != wantPause {
 			t.Errorf("limit of the pause = %d, want %d", n1.pauseSeconds, wantPause)
 		}
+		if got := m.commands[command.BackupExpire.Name].KeepIDs; !slices.Equal(got, wantKept) {
+			t.Errorf("backups that must not expire = %q, want %q", got, wantKept)
+		}
 		return run
 	}
-	n1.live = api.LivePauseExpired
-	warning := "the files of backup " + backUp(10).ID + " from n1 may be inconsistent, because the pause reached its limit"
-	m.wantFindings("backup.inconsistent: shop: " + warning)
+	n1.copySeconds = 100
+	torn := backUp(api.RunFailed, 60, consistent)
+	warning := "the files of backup " + torn.ID + " from n1 may be inconsistent, because the pause reached its limit"
+	m.wantFindings("backup.failed: the last backup of shop failed: " + warning + "; allow a longer one: mesh backup schedule --pause shop=300s")
 	if plan := do(m, api.BackupRestore, api.RestoreIn{Module: "shop", DryRun: true}); plan.Message != warning {
 		t.Errorf("warning of the restore = %q, want %q", plan.Message, warning)
 	}
 	policy := nightly
 	policy.PauseSeconds = map[string]int{"shop": 301}
 	wantError(m, api.BackupPolicySet, policy, "0 to 300 seconds")
+	policy.PauseSeconds["shop"] = 5
+	do(m, api.BackupPolicySet, policy)
+	backUp(api.RunFailed, 5, consistent)
+
 	policy.PauseSeconds["shop"] = 0
 	do(m, api.BackupPolicySet, policy)
 	do(m, api.BackupPolicySet, nightly) // as an earlier CLI sends it
-	backUp(0)
+	backUp(api.RunSucceeded, 0)
 	m.wantFindings()
 }
 

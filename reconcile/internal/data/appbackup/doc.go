@@ -35,6 +35,8 @@
 // migration. So whichever comes second waits, except that a release stops a scheduled backup (give_way.go). After that has happened
 // twice, the backup dumps to the node's disk first (dump_first.go).
 //
+// Without a target, a backup writes a restore point instead, and each module is due an hour after its last (point_schedule.go).
+//
 // # Restore points
 //
 // A restore point is a backup on each node that has the data. It therefore needs no target, works when

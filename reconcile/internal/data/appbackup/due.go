@@ -26,7 +26,7 @@ const resumeDelay = time.Minute
 // otherwise have to end between two backups, but not for one that hangs.
 const startableSQL = `
 SELECT module FROM mesh.due_backups due WHERE start_at <= mesh.mesh_now()
-  AND EXISTS (SELECT FROM mesh.backup_settings WHERE next_at IS NOT NULL)
+  AND NOT EXISTS (SELECT FROM mesh.backup_settings WHERE next_at IS NULL)
   AND NOT EXISTS (SELECT FROM mesh.backup_runs WHERE ended_at IS NULL AND (module = due.module OR kind = 'target')
     AND (kind <> 'trial' OR due.since > mesh.mesh_now() - interval '5 hours'))`
 
@@ -34,6 +34,13 @@ SELECT module FROM mesh.due_backups due WHERE start_at <= mesh.mesh_now()
 func markDue(ctx context.Context, tx pgx.Tx, modules []string, start time.Time) error {
 	return store.Exec(ctx, tx, "store the backups that are due", `
 INSERT INTO mesh.due_backups (module, start_at) SELECT unnest($1::text[]), $2 ON CONFLICT (module) DO UPDATE SET start_at = $2`, modules, start)
+}
+
+// markPointsDue sets the time of each module's next restore point, unless it has one or the mesh has a target.
+func markPointsDue(ctx context.Context, tx pgx.Tx, starts map[string]time.Time) error {
+	return store.Exec(ctx, tx, "store the restore points that are due", `
+INSERT INTO mesh.due_backups (module, since, start_at) SELECT key, value::timestamptz, value::timestamptz FROM jsonb_each_text($1)
+WHERE NOT EXISTS (SELECT FROM mesh.backup_settings) ON CONFLICT DO NOTHING`, starts)
 }
 
 // clearDue ends the attempts for a module, or with "" for all.
@@ -63,6 +70,9 @@ func (r *run) updateDue(ctx context.Context, tx pgx.Tx) error {
 }
 
 func (r *run) isRecorded() bool {
+	if r.isLocalBackup() {
+		return !slices.ContainsFunc(r.Plan, func(s step) bool { return s.State != api.StepDone })
+	}
 	return slices.ContainsFunc(r.Plan, func(s step) bool { return s.Action == command.BackupRecord.Name && s.State == api.StepDone })
 }
 

@@ -22,8 +22,14 @@ WHERE module = $1 AND ended_at >= due.since AND progress ? 'gaveWay'`, r.Module,
 	if err != nil {
 		return fmt.Errorf("count the stopped backups of %s: %w", r.Module, err)
 	}
-	if !r.DumpsFirst {
-		return nil
+	r.addDumpSteps()
+	return nil
+}
+
+// addDumpSteps has nothing to do for a restore point, whose dumps are on the disk anyway.
+func (r *run) addDumpSteps() {
+	if !r.DumpsFirst || r.isLocalBackup() {
+		return
 	}
 	var dumps []step
 	for _, s := range r.Plan {
@@ -33,7 +39,6 @@ WHERE module = $1 AND ended_at >= due.since AND progress ? 'gaveWay'`, r.Module,
 		}
 	}
 	r.Plan = append(dumps, r.Plan...)
-	return nil
 }
 
 // useDumps makes the save that follows a dump upload its files. Without any, that save dumps the databases itself.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -22,11 +23,11 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// scanAcceptTimeout is how long a backup waits for a host to start a scan.
+// scanAcceptTimeout is how long a run waits for a host to start a scan.
 const scanAcceptTimeout = 30 * time.Second
 
-// fileScan asks a module's nodes for the data outside its volumes. Their reports can be a minute old or more, and an operator
-// expects a backup to have everything that was written before the command.
+// fileScan asks a module's nodes for the data outside its volumes. Their reports can be a minute old or more, and a backup
+// or move must have everything that was written before it started.
 type fileScan struct {
 	Commands map[string]string `json:"commands,omitempty"` // by node
 }
@@ -55,7 +56,7 @@ func (f *fileScan) start(ctx context.Context, c *extension.Context, tx pgx.Tx, s
 	return nil
 }
 
-// insertWithScan stores an operator's backup, and starts its scan.
+// insertWithScan stores a backup, and starts its scan.
 func (r *run) insertWithScan(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) error {
 	if err := r.insert(ctx, c, tx); err != nil {
 		return err
@@ -71,6 +72,12 @@ type scanResult struct {
 	waiting  bool
 	found    map[string][]written.Path // by node
 	failures []string
+}
+
+func (result scanResult) addTo(s *survey.Survey) {
+	for _, node := range slices.Sorted(maps.Keys(result.found)) {
+		s.AddWritten(node, result.found[node])
+	}
 }
 
 func (f *fileScan) read(ctx context.Context, q extension.Queryer) (scanResult, error) {
@@ -98,7 +105,7 @@ func (f *fileScan) read(ctx context.Context, q extension.Queryer) (scanResult, e
 
 // planAfterScan reports whether a backup must still wait for its scan. Afterwards, it plans the backup again with the data found.
 func (r runner) planAfterScan(ctx context.Context, tx pgx.Tx) (waiting bool, _ error) {
-	if r.CancelledBy != "" {
+	if r.CancelledBy != "" || r.Failure != "" {
 		r.Scan = fileScan{}
 		return false, nil
 	}
@@ -110,6 +117,7 @@ func (r runner) planAfterScan(ctx context.Context, tx pgx.Tx) (waiting bool, _ e
 		return true, nil
 	}
 	r.Scan = fileScan{}
+	r.ScanFailed = len(result.failures) > 0
 	r.note(result.failures...)
 	if len(result.found) == 0 {
 		return false, nil
@@ -122,10 +130,8 @@ func (r runner) planAfterScan(ctx context.Context, tx pgx.Tx) (waiting bool, _ e
 	if err != nil {
 		return false, err
 	}
-	for _, node := range slices.Sorted(maps.Keys(result.found)) {
-		p.AddWritten(node, result.found[node])
-	}
-	plan, err := p.planBackup(r.Module)
+	result.addTo(&p.Survey)
+	err = p.planBackup(r.run)
 	if refusal, isRefusal := errors.AsType[*api.Error](err); isRefusal {
 		r.abandon(describeRefusal(refusal))
 		return false, nil
@@ -133,6 +139,25 @@ func (r runner) planAfterScan(ctx context.Context, tx pgx.Tx) (waiting bool, _ e
 	if err != nil {
 		return false, err
 	}
-	r.Plan = plan
+	r.addDumpSteps()
+	return false, nil
+}
+
+// scanBeforeMove starts the scan of a move whose turn has come, or adds its result to the planner. It returns an [api.Error] if a
+// node has failed, because the move could then leave files behind.
+func (r runner) scanBeforeMove(ctx context.Context, tx pgx.Tx, p *planner) (waiting bool, _ error) {
+	if len(r.Scan.Commands) == 0 {
+		err := r.Scan.start(ctx, r.c, tx, &p.Survey, r.run)
+		return len(r.Scan.Commands) > 0, err
+	}
+	result, err := r.Scan.read(ctx, tx)
+	if err != nil || result.waiting {
+		return true, err
+	}
+	r.Scan = fileScan{}
+	if len(result.failures) > 0 {
+		return false, failure(strings.Join(result.failures, "; ") + "; nothing was changed, so repeat the move")
+	}
+	result.addTo(&p.Survey)
 	return false, nil
 }

@@ -36,12 +36,39 @@ func TestBackupIncludesDataThatNoReportHas(t *testing.T) {
 	}
 }
 
-func TestBackupWarnsIfItsScanFails(t *testing.T) {
+func TestScheduledBackupIncludesDataThatNoReportHas(t *testing.T) {
+	m := newReplicatedMesh(t)
+	volume := m.writeOutsideVolumes("n3", "/uploads")
+	m.wantBackupsAfter(m.untilNextBackup(), "_mesh=1 shop=1")
+	if parts := m.stored["shop"][0].Parts; !slices.ContainsFunc(parts, func(p api.BackupPart) bool { return p.Name == volume }) {
+		t.Errorf("parts = %v, want %s", parts, volume)
+	}
+}
+
+func TestMoveTakesAlongDataThatNoReportHas(t *testing.T) {
+	m := newMesh(t)
+	volume := "volume shop/" + m.writeOutsideVolumes("n1", "/uploads")
+	m.hosts["n1"].data[volume] = []int{7}
+	move := api.MoveIn{Module: "shop", To: "n4"}
+	m.broken = "n1 volume.scan"
+	m.wantEnd(do(m, api.BackupMove, move), api.RunFailed, "n1 was not checked")
+	m.wantLog("n1 volume.scan")
+
+	m.wantEnd(do(m, api.BackupMove, move), api.RunSucceeded)
+	if got := m.hosts["n4"].data[volume]; !slices.Equal(got, []int{7}) {
+		t.Errorf("files on n4 = %v, want [7]", got)
+	}
+}
+
+func TestBackupIsKeptButFailsIfItsScanFails(t *testing.T) {
 	m := newReplicatedMesh(t)
 	m.writeOutsideVolumes("n3", "/uploads")
 	m.broken = "n3 volume.scan"
 	run := m.finish(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
-	if want := "n3 was not checked for new data outside volumes: it is broken"; run.State != api.RunSucceeded || run.Message != want {
-		t.Errorf("the run %s with the message %q, want success and %q", run.State, run.Message, want)
+	if want := "n3 was not checked for new data outside volumes: it is broken"; run.State != api.RunFailed || run.Message != want {
+		t.Errorf("the run %s with the message %q, want a failure and %q", run.State, run.Message, want)
+	}
+	if got := len(m.stored["shop"]); got != 1 {
+		t.Errorf("backups = %d, want 1", got)
 	}
 }

@@ -414,7 +414,8 @@ UPDATE mesh.reports SET received_at = mesh.mesh_now() WHERE node = ANY($1)`, con
 }
 
 func (m *mesh) runController() {
-	m.runDue(extension.PlaceKind, extension.ComposeKind, "capacity.heal", "operation", "operation.tenant", "tenancy", "release", "jobs.advance", workAdvance, workSweep, workRecover)
+	m.runDue(extension.PlaceKind, extension.ComposeKind, "capacity.heal", "operation", "operation.tenant", "tenancy", "release", "jobs.advance", workAdvance, workPoints, workSweep,
+		workRecover)
 }
 
 // until ticks until a condition holds.

@@ -45,12 +45,14 @@ const crashing = "crashing"
 // host is a simulated node. Its databases and volumes are lists of numbered writes.
 type host struct {
 	*mesh
-	name       string
-	sealingKey []byte
-	opened     map[string][]byte // caches plaintexts, which every write needs
-	fault      string
-	joinedIn   int64  // the epoch in which it has rejoined
-	unhealthy  string // the resource that fails its health check
+	name        string
+	sealingKey  []byte
+	opened      map[string][]byte // caches plaintexts, which every write needs
+	fault       string
+	joinedIn    int64  // the epoch in which it has rejoined
+	unhealthy   string // the resource that fails its health check
+	copySeconds int    // the pause that its files need
+	hasSQLite   bool   // its volumes have a database
 
 	declared schema.Declaration
 	running  splice.State
@@ -473,11 +475,19 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 				continue
 			}
 			if survey.IsFile(part.BackupPart) && in.MaxFileBytes > 0 && h.savedBytes > in.MaxFileBytes {
-				out.LeftOut = append(out.LeftOut, part.String())
-				continue
+				if part.DatabasesOnly = h.hasSQLite; !h.hasSQLite {
+					out.LeftOut = append(out.LeftOut, part.String())
+					continue
+				}
 			}
 			part.Snapshot, h.saves[savedPart{in.Run, name}] = strconv.Itoa(len(h.snapshots)), len(h.writes)
 			part.Live, part.Bytes = h.live, h.savedBytes
+			if survey.IsFile(part.BackupPart) && in.PauseSeconds < h.copySeconds {
+				part.Live = api.LivePauseExpired
+			}
+			if survey.IsFile(part.BackupPart) && in.PauseSeconds == 0 && part.Live != "" {
+				part.Live = api.LivePauseOff
+			}
 			h.points[part.Snapshot], h.pauseSeconds = in.Point, in.PauseSeconds
 			h.snapshots[part.Snapshot] = append([]int{}, server.data[name]...)
 		}

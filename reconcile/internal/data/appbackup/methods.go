@@ -101,7 +101,7 @@ func validateRestore(in api.RestoreIn) error {
 // lockAndPlan returns a planner whose runs may be inserted in the call's transaction.
 func lockAndPlan(ctx context.Context, c *extension.MethodContext) (*planner, error) {
 	p, err := lockAndPlanLocally(ctx, c)
-	if err == nil && p.settings.Location == "" {
+	if err == nil && !p.settings.hasTarget() {
 		return nil, errNoTarget
 	}
 	return p, err
@@ -120,7 +120,10 @@ func lockAndPlanLocally(ctx context.Context, c *extension.MethodContext) (*plann
 }
 
 func startBackups(ctx context.Context, c *extension.MethodContext, in api.BackupModuleIn) (out api.BackupRuns, err error) {
-	p, err := lockAndPlan(ctx, c)
+	if err := lockSettings(ctx, c.Tx); err != nil {
+		return out, err
+	}
+	p, err := newBackupPlanner(ctx, c.Tx)
 	if err != nil {
 		return out, err
 	}
@@ -133,7 +136,7 @@ func startBackups(ctx context.Context, c *extension.MethodContext, in api.Backup
 	}
 	r := newRun(c.Context, in.Module, api.RunBackup, c.Caller.Name)
 	r.AllowEmpty = in.AllowEmpty
-	if r.Plan, err = p.planBackup(in.Module); err != nil {
+	if err := p.planBackup(r); err != nil {
 		return out, err
 	}
 	for _, s := range r.Plan {
@@ -193,7 +196,13 @@ func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, 
 		r.Backup, r.Request = in.Backup, &request{RestoreIn: in, Source: &points[i].DataBackup, Point: &points[i]}
 		return s.startChange(ctx, c, r)
 	}
-	if _, err := readSettings(ctx, c.Tx); err != nil {
+	_, err = readSettings(ctx, c.Tx)
+	if errors.Is(err, errNoTarget) && len(points) > 0 {
+		return api.BackupRun{}, &api.Error{
+			Code: errNoTarget.Code, Message: errNoTarget.Message, Remedy: "pass the ID of a restore point from mesh backup ls " + backupOwner(in),
+		}
+	}
+	if err != nil {
 		return api.BackupRun{}, err
 	}
 	backups, err := readBackups(ctx, c.Tx, backupOwner(in))

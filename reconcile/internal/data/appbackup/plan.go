@@ -50,17 +50,22 @@ func backupSteps(parts []api.BackupPart, keepAll bool) (steps []step, expire ste
 	return append(steps, step{Action: command.BackupRecord.Name, Node: parts[0].Node}), expire
 }
 
-func (p *planner) planBackup(module string) ([]step, error) {
+func (p *planner) planBackup(r *run) error {
+	if !p.settings.hasTarget() {
+		return p.planLocalBackup(r)
+	}
+	module := r.Module
 	parts, err := p.dataToSave(module)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	steps, expire := backupSteps(parts, false)
 	steps = slices.Insert(steps, len(steps)-1, p.escrowSteps(module)...) // before the record
 	if module == api.MeshBackups {
 		steps = slices.Insert(steps, 1, p.recoverySteps(parts[0].Node)...)
 	}
-	return append(steps, expire), nil
+	r.Plan = append(steps, expire)
+	return nil
 }
 
 // dataToSave returns at least one part.

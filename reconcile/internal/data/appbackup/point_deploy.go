@@ -14,21 +14,17 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// fastSaveRate is in bytes per second. A plan gives up only on data that clearly exceeds the budget.
-const fastSaveRate = 200 * units.MB
-
-// maxRoutineFileBytes limits each volume or path in the point of an ordinary build. It suffices for most SQLite databases, and
-// keeps a deploy from copying an archive of uploads.
-const maxRoutineFileBytes = 250 * units.MB
+// A point has only the databases of a volume or path that exceeds its limit. That keeps it from copying an archive of uploads.
+const (
+	maxRoutineFileBytes = 250 * units.MB // before an ordinary build
+	maxQuickFileBytes   = 6 * units.GB   // before a new outside image, and every hour
+)
 
 // PlanDeploy implements [restorepoint.Service].
 func (Points) PlanDeploy(ctx context.Context, q extension.Queryer, in restorepoint.Deploy) (planned []restorepoint.Planned, err error) {
@@ -51,10 +47,10 @@ func (Points) PlanDeploy(ctx context.Context, q extension.Queryer, in restorepoi
 			Module: module, Reason: "before " + in.Change(), Parts: data[module], Budget: in.Budget, WithVersion: module == in.Module,
 			BeforeJob: len(in.Jobs) > 0,
 		}}
-		if !in.Migrates() && !in.Required {
-			p.limitFiles(&point)
+		if !in.Required {
+			p.limitPoint(&point, in)
 		}
-		if err := p.assessPoint(ctx, &point); err != nil {
+		if point.Fallback, err = describeNewestBackup(ctx, q, module); err != nil {
 			return nil, err
 		}
 		planned = append(planned, point)
@@ -119,22 +115,38 @@ func isOutsideImage(manifest schema.Manifest, image string) bool {
 	return false
 }
 
-// limitFiles leaves large files out of a point, and all those of a node that cannot apply the limit.
-func (p *planner) limitFiles(point *restorepoint.Planned) {
+// limitPoint reduces a point that nobody has required in full. Unless a host is too old, the databases stay at any size.
+func (p *planner) limitPoint(point *restorepoint.Planned, in restorepoint.Deploy) {
 	point.Parts = slices.DeleteFunc(point.Parts, func(part api.BackupPart) bool {
 		if !survey.IsFile(part) {
 			return false
 		}
-		if p.CheckCapability(part.Node, command.CapabilityFileLimit, "to limit a restore point") != nil {
+		canLimit := p.canLimitFiles(part.Node)
+		switch {
+		case p.IsLost(part.Node): // one replica must not prevent the deploy of the others
+			point.Gap = part.Node + " is unreachable"
+			return true
+		case !canLimit && !in.Migrates():
 			point.Gap = part.Node + " lacks restic, or has an older mesh-host"
 			return true
+		case !canLimit, len(in.Jobs) > 0:
+		case in.NewImage:
+			point.MaxFileBytes = maxQuickFileBytes
+		default:
+			point.MaxFileBytes = maxRoutineFileBytes
 		}
-		point.MaxFileBytes = maxRoutineFileBytes
 		return false
 	})
+	if refusal, ok := errors.AsType[*api.Error](p.checkHostsWritePoints(point.Parts)); ok {
+		point.Obstacle = refusal.Message
+	}
 }
 
-// describeLargeFiles returns the gap of a point whose hosts have left out files, or "".
+func (p *planner) canLimitFiles(node string) bool {
+	return p.CheckCapability(node, command.CapabilityFileLimit, "to limit a restore point") == nil
+}
+
+// describeLargeFiles returns the gap of a point whose hosts have left out large volumes without a database, or "".
 func (r *run) describeLargeFiles() string {
 	if len(r.LeftOut) == 0 {
 		return ""
@@ -143,76 +155,13 @@ func (r *run) describeLargeFiles() string {
 		strings.Join(r.LeftOut, ", "), units.HumanSize(float64(r.Saving.MaxFileBytes)), schema.RestorePointsRequired)
 }
 
-// assessPoint sets a point's fallback, and its obstacle if one is known.
-func (p *planner) assessPoint(ctx context.Context, point *restorepoint.Planned) error {
-	backups, err := readBackups(ctx, p.q, point.Module)
-	if err != nil {
-		return err
-	}
-	points, err := readPoints(ctx, p.q, point.Module)
-	if err != nil {
-		return err
-	}
-	point.Fallback = point.Module + " has no backup"
-	if len(backups) > 0 {
-		point.Fallback = fmt.Sprintf("the newest backup of %s is %s of %s", point.Module, backups[0].ID, backups[0].Time.UTC().Format(time.RFC3339))
-	}
-	if refusal, ok := errors.AsType[*api.Error](p.checkCanSave(point.Parts)); ok {
-		point.Obstacle = refusal.Message
-		return nil
-	}
-	for _, earlier := range points {
-		backups = append(backups, earlier.DataBackup)
-	}
-	point.Obstacle, err = p.predictObstacle(ctx, point.Request, lastSizes(point.Request, backups))
-	return err
-}
-
-// lastSizes returns, by node, the size that the parts had when they were last saved.
-func lastSizes(in restorepoint.Request, saved []api.DataBackup) map[string]int64 {
-	slices.SortFunc(saved, func(a, b api.DataBackup) int { return b.Time.Compare(a.Time) })
-	sizes := map[string]int64{}
-	for _, part := range in.Parts {
-		if survey.IsFile(part) && in.MaxFileBytes > 0 { // its node leaves it out if it is large
-			continue
-		}
-		for _, backup := range saved {
-			if i := survey.IndexOfPart(backup.Parts, part); i >= 0 {
-				sizes[part.Node] += backup.Parts[i].Bytes
-				break
-			}
-		}
-	}
-	return sizes
-}
-
-func (p *planner) predictObstacle(ctx context.Context, in restorepoint.Request, sizes map[string]int64) (string, error) {
-	stopped, err := inventory.Stopped(ctx, p.q)
+func describeNewestBackup(ctx context.Context, q extension.Queryer, module string) (string, error) {
+	backups, err := readBackups(ctx, q, module)
 	if err != nil {
 		return "", err
 	}
-	for _, part := range in.Parts {
-		if slices.Contains(stopped, part.Provider) {
-			return part.Provider + " is stopped", nil
-		}
+	if len(backups) == 0 {
+		return module + " has no backup", nil
 	}
-	var total int64
-	for _, node := range slices.Sorted(maps.Keys(sizes)) {
-		size := sizes[node]
-		if total += size; node == dbcluster.AllMembers {
-			node = p.Cluster.Contact("")
-		}
-		last, err := delivery.ReadPushed(ctx, p.q, node)
-		if err != nil {
-			return "", err
-		}
-		if free := last.Report.Agent.DiskFree; free > 0 && size > free {
-			return fmt.Sprintf("%s has %s free for %s of data", node, units.HumanSize(float64(free)), units.HumanSize(float64(size))), nil
-		}
-	}
-	if float64(total) > in.Budget.Seconds()*fastSaveRate {
-		return fmt.Sprintf(`saving %s would take over %s, which needs --backup-timeout or "restore-points": "required"`,
-			units.HumanSize(float64(total)), in.Budget), nil
-	}
-	return "", nil
+	return fmt.Sprintf("the newest backup of %s is %s of %s", module, backups[0].ID, backups[0].Time.UTC().Format(time.RFC3339)), nil
 }

@@ -168,20 +168,54 @@ func TestDeployWithoutItsRestorePoint(t *testing.T) {
 	m.setFault("n2", "")
 	m.wantPoints()
 
-	m.hosts["n2"].savedBytes, m.log = 1e11, nil
-	m.skip(time.Minute)
-	m.backUp()
-	m.wantPlanWarning(deployShop, "cannot be undone: saving 100GB would take over 30s")
+	m.hosts["n2"].old = true
+	m.hosts["n2"].report()
+	m.wantPlanWarning(deployShop, "the release job shop/migrate cannot be undone: mesh-host on n2 is too old")
 	m.release(deployShop)
 	var noUndo string
 	m.check(m.Store.QueryRow(t.Context(), `SELECT coalesce(max(data->>'noUndo'), '') FROM mesh.outbox WHERE type = 'release.succeeded'`).Scan(&noUndo))
 	if !strings.Contains(noUndo, fallback) {
 		t.Errorf("noUndo of the event = %q, want %q", noUndo, fallback)
 	}
-	m.record(application("shop", "3", withVolume, withJobs))
-	m.hosts["n2"].old = true
-	m.hosts["n2"].report()
-	m.wantPlanWarning(deployShop, "the release job shop/migrate cannot be undone: mesh-host on n2 is too old")
+}
+
+func TestReleaseJobGetsItsPointAtAnySize(t *testing.T) {
+	m := newRemovableMesh(t)
+	m.hosts["n2"].savedBytes = 1e11
+	m.backUp()
+	m.record(application("shop", "2", withVolume, withJobs))
+	m.release(deployShop)
+	m.wantLog("n2 backup.save, n1 shop/migrate, n1 start shop")
+	m.wantPoints("database shop of n2")
+}
+
+func TestReleaseJobDoesNotRunWhileItsPointCannotBeWritten(t *testing.T) {
+	m := newRemovableMesh(t)
+	m.release(api.ReleaseIn{Module: "postgres", Kind: api.ReleaseScale, Stopped: new(true)})
+	m.record(application("shop", "2", withVolume, withJobs))
+	m.log = nil
+	r := m.finishRelease(do(m, api.ReleaseStart, deployShop))
+	if r.State != api.ReleaseFailed || !strings.Contains(r.Message, "mesh deploy shop --no-backup") {
+		t.Errorf("release = %s: %s, want a failure with the way out", r.State, r.Message)
+	}
+	m.wantLog("n2 backup.save")
+}
+
+func TestPointAndItsUndoHaveOnlyTheDatabasesOfALargeVolume(t *testing.T) {
+	const want = "database shop, databases in volume files"
+	m := newRemovableMesh(t)
+	m.hosts["n1"].savedBytes = 1e11
+	m.hosts["n1"].hasSQLite = true
+	m.record(application("shop", "2", withVolume, withOutsideImage("1")))
+	if got := m.finishRelease(do(m, api.ReleaseStart, deployShop)).Warnings; len(got) > 0 {
+		t.Errorf("warnings = %q, want none", got)
+	}
+	m.wantEnd(do(m, api.BackupRestore, restoreOf(m.wantPoints(allOfShop)[0].ID)), api.RunSucceeded)
+	for _, point := range m.wantPoints(allOfShop, allOfShop) {
+		if got := api.DescribeParts(point.Parts); got != want {
+			t.Errorf("the point %s has %q, want %q", point.Reason, got, want)
+		}
+	}
 }
 
 func TestReleaseJobWaitsForASlowRestorePoint(t *testing.T) {

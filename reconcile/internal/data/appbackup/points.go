@@ -71,6 +71,9 @@ func (p *planner) addRestorePoint(r *run) {
 		r.Notes = append(r.Notes, fmt.Sprintf("the restore cannot be undone, because mesh-host on %s is too old; %s upgrades it", node, compose.UpgradeHost(node)))
 		return
 	}
+	for i, part := range parts {
+		parts[i].DatabasesOnly = r.replacesOnlyDatabasesIn(part)
+	}
 	swap := slices.IndexFunc(r.Plan, func(s step) bool { return s.Action == command.RestoreSwap.Name })
 	r.Plan = slices.Insert(r.Plan, swap, r.pointSteps(parts, false)...)
 	if stop := slices.IndexFunc(r.Plan, func(s step) bool { return s.Action == actionStop }); stop >= 0 {
@@ -87,6 +90,14 @@ func (r *run) replaces(part api.BackupPart) bool {
 	return slices.ContainsFunc(r.Plan, func(s step) bool {
 		return s.Action == command.RestoreSwap.Name && s.Node == part.Node &&
 			slices.ContainsFunc(s.Parts, func(other api.BackupPart) bool { return other.String() == part.String() })
+	})
+}
+
+// replacesOnlyDatabasesIn reports whether the run leaves the other files of a volume or path alone.
+func (r *run) replacesOnlyDatabasesIn(part api.BackupPart) bool {
+	isPartial := func(other api.BackupPart) bool { return other.DatabasesOnly && other.String() == part.String() }
+	return slices.ContainsFunc(r.Plan, func(s step) bool {
+		return s.Action == command.RestoreSwap.Name && s.Node == part.Node && slices.ContainsFunc(s.Parts, isPartial)
 	})
 }
 
@@ -151,7 +162,7 @@ func (r *run) splitPoints(in restorepoint.Request) (points []api.RestorePoint) {
 			id = fmt.Sprintf("%s-%d", r.ID, len(points))
 		}
 		points = append(points, api.RestorePoint{
-			ID: id, Parts: parts, Reason: in.Reason, Routine: r.isRoutine(), Leftover: leftover,
+			ID: id, Parts: parts, Reason: in.Reason, Routine: r.isRoutine() || r.isLocalBackup(), Leftover: leftover,
 			Undo: "mesh backup restore " + r.Module + " " + id + flags,
 		})
 	}

@@ -49,14 +49,16 @@ func (r runner) addRetention(ctx context.Context, tx pgx.Tx, s step, in *command
 	for _, e := range emptied {
 		in.KeepIDs = append(in.KeepIDs, e.Backup)
 	}
-	if supported {
-		return nil
-	}
 	backups, err := readBackups(ctx, tx, r.Module)
 	if err != nil {
 		return err
 	}
-	keepByCount(in, backups)
+	if id, found := lastConsistent(backups); found {
+		in.KeepIDs = append(in.KeepIDs, id)
+	}
+	if !supported {
+		keepByCount(in, backups)
+	}
 	return nil
 }
 

@@ -34,8 +34,10 @@ type progress struct {
 	DumpsFirst bool `json:"dumpsFirst,omitempty"`
 	// Request is set until a restore or move has its turn, and is then planned again.
 	Request *request `json:"request,omitempty"`
-	// Scan has commands until an operator's backup has their results, and is then planned again.
+	// Scan has commands until a backup or move has their results, and is then planned again.
 	Scan fileScan `json:"scan,omitzero"`
+	// ScanFailed is set if a backup has had to rely on the last report of a node.
+	ScanFailed bool `json:"scanFailed,omitempty"`
 	// Extra is set if an import replaces this extra database, instead of the main one.
 	Extra string `json:"extra,omitempty"`
 	// Upload is set if the restore is an import.

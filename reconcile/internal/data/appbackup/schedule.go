@@ -67,22 +67,18 @@ func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	if changing, err := queryRuns(ctx, tx, `WHERE ended_at IS NULL AND kind = $1`, api.RunTarget); err != nil || len(changing) > 0 {
 		return err
 	}
-	current, err := readSettings(ctx, tx)
-	if errors.Is(err, errNoTarget) {
-		return nil
-	}
+	p, err := newBackupPlanner(ctx, tx)
 	if err != nil {
 		return err
 	}
-	if current.Next == nil && current.Awaited != nil {
+	current := p.settings
+	switch {
+	case !current.hasTarget():
+		return startDue(ctx, c, tx, p)
+	case current.Next == nil && current.Awaited != nil:
 		return advanceSchedule(ctx, c, tx, current.Policy)
-	}
-	if current.Next == nil {
+	case current.Next == nil:
 		return nil
-	}
-	p, err := newPlanner(ctx, tx, current)
-	if err != nil {
-		return err
 	}
 	if now := c.Clock.Now(); !current.Next.After(now) {
 		if err := markScheduled(ctx, tx, p, now); err != nil {
@@ -165,12 +161,15 @@ func advanceSchedule(ctx context.Context, c *extension.Context, tx pgx.Tx, polic
 
 // scheduledModules returns everything that the schedule covers.
 func (p *planner) scheduledModules() []string {
+	if !p.settings.hasTarget() {
+		return p.listUnprotected()
+	}
 	return append(slices.DeleteFunc(p.ModulesWithData(), p.settings.excludes), api.MeshBackups)
 }
 
 // startIfIdle plans and stores a scheduled backup, unless one of its nodes is busy.
-func (r *run) startIfIdle(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, busy busyNodes) (err error) {
-	if r.Plan, err = p.planBackup(r.Module); err != nil {
+func (r *run) startIfIdle(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, busy busyNodes) error {
+	if err := p.planBackup(r); err != nil {
 		return err
 	}
 	if !busy.reserve(r.Plan) {
@@ -179,16 +178,16 @@ func (r *run) startIfIdle(ctx context.Context, c *extension.Context, tx pgx.Tx, 
 	if err := r.dumpFirstIfOverdue(ctx, tx); err != nil {
 		return err
 	}
-	return r.insert(ctx, c, tx)
+	return r.insertWithScan(ctx, c, tx, p)
 }
 
 // startCovered plans and stores an operator's backup of a module that the schedule covers.
-func (r *run) startCovered(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) (err error) {
+func (r *run) startCovered(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) error {
 	if p.settings.Awaited.includes(r.Module) {
 		paused := p.settings.Awaited.pausedFinding(r.Module)
 		return failure(paused.Message + "; " + paused.Fix)
 	}
-	if r.Plan, err = p.planBackup(r.Module); err != nil {
+	if err := p.planBackup(r); err != nil {
 		return err
 	}
 	return r.insertWithScan(ctx, c, tx, p)
@@ -211,6 +210,9 @@ func startAll(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, 
 			r.State, r.Message, r.Plan = api.RunFailed, "skipped: "+refusal.Message, nil
 		}
 		runs = append(runs, r.status())
+	}
+	if len(runs) == 0 && !p.settings.hasTarget() {
+		return nil, errNoTarget
 	}
 	return runs, nil
 }

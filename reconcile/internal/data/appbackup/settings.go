@@ -78,6 +78,8 @@ func readOptionalSettings(ctx context.Context, q extension.Queryer) (settings, e
 	return s, err
 }
 
+func (s settings) hasTarget() bool { return s.Location != "" }
+
 func (s settings) excludes(module string) bool {
 	return slices.ContainsFunc(s.Policy.Exclude, func(pattern string) bool {
 		matched, _ := path.Match(pattern, module) // validated when it was stored
@@ -177,7 +179,8 @@ func loadTarget(ctx context.Context, c *extension.Context, secret extension.Secr
 // adoptTarget makes a prepared target the current one, and keeps the policy.
 func adoptTarget(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.BackupTargetIn) error {
 	_, err := tx.Exec(ctx, `
-WITH outdated AS (
+WITH points AS (DELETE FROM mesh.due_backups WHERE NOT EXISTS (SELECT FROM mesh.backup_settings)),
+outdated AS (
   DELETE FROM mesh.backup_lists WHERE module <> $6 AND NOT EXISTS (SELECT FROM mesh.backup_settings WHERE (location, recipient) = ($1, $2)))
 INSERT INTO mesh.backup_settings (location, recipient, node, policy, next_at) VALUES ($1, $2, $3, $4, $5)
 ON CONFLICT (one) DO UPDATE SET location = $1, recipient = $2, node = $3`,

@@ -145,7 +145,11 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		if err != nil {
 			return nil, err
 		}
-		return append(p.checkUnprotected(), p.checkHosts()...), nil
+		failed, err := p.checkFailedPoints(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return slices.Concat(p.checkUnprotected(), p.checkHosts(), failed), nil
 	}
 	if err != nil {
 		return nil, err
@@ -191,10 +195,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		switch due := missedTime(current, missed[m.Module], c.Clock.Now()); {
 		case !m.Scheduled, current.Awaited.includes(m.Module):
 		case m.LastRun != nil && m.LastRun.State == api.RunFailed:
-			findings = append(findings, api.Finding{
-				Check: "backup.failed", Event: "backup.failed", Severity: extension.SeverityWarning,
-				Message: fmt.Sprintf("the last backup of %s failed: %s", displayName(m.Module), m.LastRun.Message), Fix: "mesh backup run " + m.Module,
-			})
+			findings = append(findings, failedBackupFinding(*m.LastRun))
 		case due != nil:
 			warn("backup.missed", fmt.Sprintf("%s has missed the backup that was due at %s", displayName(m.Module), due.UTC().Format(time.RFC3339)),
 				"mesh backup status; mesh backup run "+m.Module)
@@ -205,7 +206,29 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	return findings, nil
 }
 
-// checkCoverage reports data that is still there, but that its module's newest backup lacks or holds inconsistently.
+// checkFailedPoints reports the modules whose last backup has failed, in a mesh without a target.
+func (p *planner) checkFailedPoints(ctx context.Context) (findings []api.Finding, _ error) {
+	modules, err := p.summarise(ctx, api.RunBackup)
+	if err != nil {
+		return nil, err
+	}
+	scheduled := p.scheduledModules()
+	for _, m := range modules {
+		if slices.Contains(scheduled, m.Module) && m.LastRun != nil && m.LastRun.State == api.RunFailed {
+			findings = append(findings, failedBackupFinding(*m.LastRun))
+		}
+	}
+	return findings, nil
+}
+
+func failedBackupFinding(run api.BackupRun) api.Finding {
+	return api.Finding{
+		Check: "backup.failed", Event: "backup.failed", Severity: extension.SeverityWarning,
+		Message: fmt.Sprintf("the last backup of %s failed: %s", displayName(run.Module), run.Message), Fix: "mesh backup run " + run.Module,
+	}
+}
+
+// checkCoverage reports data that is still there, but that its module's newest backup lacks.
 func (p *planner) checkCoverage(ctx context.Context) (findings []api.Finding, err error) {
 	newest, err := store.Value[map[string]api.DataBackup](ctx, p.q, "read each module's newest backup",
 		`SELECT coalesce(jsonb_object_agg(module, backups->0), '{}') FROM mesh.backup_lists WHERE backups <> '[]'`)
@@ -217,7 +240,6 @@ func (p *planner) checkCoverage(ctx context.Context) (findings []api.Finding, er
 	}
 	findings = append(findings, p.checkDirectoryShared(newest)...)
 	for _, module := range slices.Sorted(maps.Keys(newest)) {
-		findings = append(findings, p.checkConsistent(module, newest[module])...)
 		if uncovered := p.UncoveredData(module, newest[module]); len(uncovered) > 0 && len(p.Deployed[module]) > 0 && !p.settings.excludes(module) {
 			findings = append(findings, api.Finding{
 				Check: "backup.uncovered", Severity: extension.SeverityWarning,

@@ -41,6 +41,8 @@ type step struct {
 	Objects []string `json:"objects,omitempty"`
 	// Precopy marks a save whose only purpose is to shorten the next one.
 	Precopy bool `json:"precopy,omitempty"`
+	// LongPause marks a save that repeats one whose pause has reached the default limit.
+	LongPause bool `json:"longPause,omitempty"`
 	// DumpOnly marks a pre-copy that dumps the databases to the node's disk, and FromDumps the save that uploads them.
 	DumpOnly  bool `json:"dumpOnly,omitempty"`
 	FromDumps bool `json:"fromDumps,omitempty"`

@@ -56,7 +56,11 @@ func (saveStep) record(ctx context.Context, tx pgx.Tx, r runner, s step, out com
 	if s.Precopy {
 		return nil
 	}
-	r.Saved = append(r.Saved, out.Parts...)
+	saved, err := r.repeatTornFiles(ctx, tx, s, out.Parts)
+	if err != nil {
+		return err
+	}
+	r.Saved = append(r.Saved, saved...)
 	r.LongestPause = max(r.LongestPause, out.PausedMillis)
 	if !s.writesPoint() {
 		return updateLocalTarget(ctx, tx, s.host(), out.TargetIsLocal)

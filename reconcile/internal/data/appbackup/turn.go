@@ -134,15 +134,29 @@ func (r runner) planWhenReady(ctx context.Context, tx pgx.Tx) (waiting bool, err
 	if err != nil {
 		return false, err
 	}
-	if err = r.planWithVersion(ctx, tx, p, r.run); err == nil {
-		err = r.rehearseRelocation(ctx, r.c, tx, r.Plan)
-	}
+	waiting, err = r.planAgain(ctx, tx, p)
 	if refusal := (*api.Error)(nil); errors.As(err, &refusal) {
 		r.abandon(describeRefusal(refusal))
 		return false, nil
 	}
+	if waiting {
+		r.Message = "waiting for the check for new data outside volumes"
+		return true, err
+	}
 	r.Request, r.Message = nil, ""
 	return false, err
+}
+
+func (r runner) planAgain(ctx context.Context, tx pgx.Tx, p *planner) (waiting bool, _ error) {
+	if r.Kind == api.RunMove {
+		if waiting, err := r.scanBeforeMove(ctx, tx, p); err != nil || waiting {
+			return waiting, err
+		}
+	}
+	if err := r.planWithVersion(ctx, tx, p, r.run); err != nil {
+		return false, err
+	}
+	return false, r.rehearseRelocation(ctx, r.c, tx, r.Plan)
 }
 
 // abandon fails a run that has not changed anything.

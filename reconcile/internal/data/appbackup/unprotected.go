@@ -29,6 +29,18 @@ func newPlannerWithoutTarget(ctx context.Context, q extension.Queryer) (*planner
 	return newPlanner(ctx, q, settings{Policy: api.BackupPolicy{Exclude: exempt}})
 }
 
+// newBackupPlanner returns a planner with the settings of the target, or else with the exemptions.
+func newBackupPlanner(ctx context.Context, q extension.Queryer) (*planner, error) {
+	current, err := readSettings(ctx, q)
+	if errors.Is(err, errNoTarget) {
+		return newPlannerWithoutTarget(ctx, q)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return newPlanner(ctx, q, current)
+}
+
 // listUnprotected returns the modules that need a backup, in a mesh without a target.
 func (p *planner) listUnprotected() []string {
 	return slices.DeleteFunc(p.ModulesWithData(), func(module string) bool {

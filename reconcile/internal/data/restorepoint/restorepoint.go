@@ -77,9 +77,9 @@ type Request struct {
 	Node  string           `json:"node,omitempty"`
 	// Leftovers are volumes and databases that the module does not use. Each is listed as a point of its own.
 	Leftovers []api.BackupPart `json:"leftovers,omitempty"`
-	// Budget marks the point of a deploy, which can be evicted. The plan omits a point that would clearly take longer.
+	// Budget marks the point of a deploy, which can be evicted. It is the time limit, if the release applies one.
 	Budget time.Duration `json:"budget,omitempty"`
-	// MaxFileBytes, unless it is 0, leaves out each larger volume or path. Only its node knows the size.
+	// MaxFileBytes, unless it is 0, saves only the databases of each larger volume or path. Only its node knows the size.
 	MaxFileBytes int64 `json:"maxFileBytes,omitempty"`
 	// BeforeJob marks the point of a deploy with a release job. Later points without one do not displace it.
 	BeforeJob bool `json:"beforeJob,omitempty"`
@@ -107,7 +107,7 @@ type Status struct {
 	Kept string
 	// Inconsistency is the warning for files that are not from one instant.
 	Inconsistency string
-	// Gap describes the files that exceeded [Request.MaxFileBytes].
+	// Gap describes the volumes and paths that exceeded [Request.MaxFileBytes], and have no database.
 	Gap string
 }
 
@@ -145,7 +145,7 @@ func (d Deploy) Change() string {
 // Planned is a point that a deploy needs.
 type Planned struct {
 	Request
-	Obstacle string `json:"obstacle,omitempty"` // why it cannot be written
+	Obstacle string `json:"obstacle,omitempty"` // names a host that is too old to write it
 	Gap      string `json:"gap,omitempty"`      // why it lacks some files
 	Fallback string `json:"fallback"`           // names the newest backup, for the case that it is not written
 }

@@ -42,7 +42,7 @@ func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points re
 	}
 	for _, point := range planned {
 		save := &plannedPoint{Planned: point, Change: deploy.Change(), Shared: point.Module != p.Module, Required: deploy.Required}
-		if point.Obstacle != "" && !deploy.Required {
+		if point.Obstacle != "" {
 			p.noteMissingPoint(save.describeLoss(point.Obstacle))
 			continue
 		}
@@ -89,9 +89,9 @@ func (r *release) noteMissingPoint(loss string) {
 func (r *release) requiresPoint() bool { return r.BackupSeconds > 0 }
 
 // mayLackPoint reports whether the release continues without a planned point. A push of whole nodes repairs a mesh, so it must not
-// depend on a working database.
+// depend on a working database, unless it runs a job there.
 func (r *release) mayLackPoint(point *plannedPoint) bool {
-	return !r.requiresPoint() && !point.Required && (r.Part.Whole || r.isOlderPush())
+	return !r.requiresPoint() && !point.Required && !point.BeforeJob && (r.Part.Whole || r.isOlderPush())
 }
 
 // describeDeploy also returns the index of the first step that can change the module's data. It reads nothing for a stateless module.

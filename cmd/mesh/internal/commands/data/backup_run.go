@@ -31,8 +31,10 @@ func withBackups(a *cli.App, cmd *cobra.Command, fn func(ctx context.Context, cl
 func backupRunCommand(a *cli.App) *cobra.Command {
 	var allowEmpty bool
 	command := &cobra.Command{
-		Use:     "run [MODULE]",
-		Short:   "Back up a module's data now, or everything that the schedule covers",
+		Use:   "run [MODULE]",
+		Short: "Back up a module's data now, or everything that the schedule covers",
+		Long: "Back up a module's data now, or everything that the schedule covers. Without a backup target, it writes\n" +
+			"restore points, which stay on the nodes that have the data.",
 		Example: "  mesh backup run\n  mesh backup run shop",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

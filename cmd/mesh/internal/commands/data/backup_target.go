@@ -90,7 +90,8 @@ func backupScheduleCommand(a *cli.App) *cobra.Command {
 		Short: "Set when backups are written, and how many are kept",
 		Long: "Change when backups are written, how many are kept, and which modules are skipped. Anything that you\n" +
 			"omit stays as it is. A backup is kept if any of the --keep flags selects it.\n\n" +
-			"Without a target, --exclude names the modules about whose missing backups mesh doctor does not warn.",
+			"Without a target, --exclude names the modules that get no hourly restore points, and about\n" +
+			"whose missing backups mesh doctor does not warn.",
 		Example: "  mesh backup schedule '0 */6 * * *' --keep-last 8 --keep-daily 14\n  mesh backup schedule --exclude 'shop-pr-*'\n" +
 			"  mesh backup schedule --pause shop=30s",
 		Args: cobra.MaximumNArgs(1),
