@@ -18,6 +18,7 @@ func storedBackup(in command.BackupIn) backupstore.Backup {
 		backup.Parts = append(backup.Parts, backupstore.Part{
 			Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
 			Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles, Live: string(part.Live), ICU: part.ICU,
+			DatabasesOnly: part.DatabasesOnly,
 		})
 	}
 	return backup
@@ -31,6 +32,7 @@ func apiBackups(location string, stored []backupstore.Backup) (backups []api.Dat
 			backup.Parts = append(backup.Parts, api.BackupPart{
 				Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
 				Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Roles: part.Roles, Live: api.LiveCause(part.Live), ICU: part.ICU,
+				DatabasesOnly: part.DatabasesOnly,
 			})
 		}
 		backup.Parts = backupindex.Nest(backup.Parts)

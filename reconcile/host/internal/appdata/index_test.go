@@ -13,7 +13,7 @@ import (
 func TestIndexConversionLosesNoField(t *testing.T) {
 	part := api.BackupPart{
 		Kind: api.PartDatabase, Name: "shop", Node: "n1", Provider: "postgres", Snapshot: "aa11", Bytes: 42, Extensions: []string{"postgis"},
-		Roles: []string{"analyst"}, Live: api.LiveNoSpace, ICU: true,
+		Roles: []string{"analyst"}, Live: api.LiveNoSpace, ICU: true, DatabasesOnly: true,
 		Extras: []api.ExtraDatabase{{Name: "queue", Snapshot: "bb22", Bytes: 2, Extensions: []string{"citext"}, Roles: []string{"worker"}}},
 	}
 	want := api.DataBackup{ID: "run", Time: time.Unix(1, 2), Parts: []api.BackupPart{part, {Kind: api.PartVolume}}, Location: "/mnt/backups"}
