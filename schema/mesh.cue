@@ -1,7 +1,7 @@
 package schema
 
 // The top-level object of a mesh.json. An absent list leaves that part of the mesh unchanged. Entries missing from a list
-// are removed only by `mesh apply --prune`.
+// are removed only by `mesh apply --prune`, and only if the same file has stated them before.
 #Mesh: {
 	// The format version.
 	schema!: #Version
@@ -36,8 +36,7 @@ package schema
 	counts?: [...#MeshCount]
 	// The CA to order certificates from. `{}` turns ordering off.
 	acme?: #MeshACME
-	// Environment variables of modules. This list and those below need the permissions of their own commands, and
-	// `--prune` removes only the entries that an earlier `mesh apply` has stated.
+	// Environment variables of modules. This list and those below need the permissions of their own commands.
 	config?: [...#MeshConfig]
 	// How the SOPS env files that other entries name are read. A file without an entry is read as `raw`, with a warning if that differs.
 	"env-files"?: [...#MeshEnvFile]

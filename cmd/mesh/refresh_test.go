@@ -107,7 +107,8 @@ func TestBehindCommandsPollFirst(t *testing.T) {
 	p.run("build", "--behind").wantExit(exitDone).wantStderr("site is skipped")
 
 	down.Store(true)
-	for _, command := range []string{"behind", "build --behind", "apply --behind"} {
+	for _, command := range []string{"behind", "build --behind"} {
 		p.run(strings.Fields(command)...).wantExit(exitDone).wantStderr(url + " is Unreachable, last read")
 	}
+	p.run("apply", "--behind", "-y").wantExit(exitFailed).wantStderr("cannot read the newest mesh.json", "mesh apply -f mesh.json")
 }

@@ -195,7 +195,7 @@ func TestExportHasEmptyListsAndNamesOfSecrets(t *testing.T) {
 	m := newMeshWithShop(t)
 	empty := m.wantRoundTrip()
 	m.mustRun("quota set acme cpu=4000")
-	m.applyDocument(empty, "--dry-run", "--prune", "--exit-code").wantExit(exitBehind).wantStdout("- quota")
+	m.applyDocument(empty, "--dry-run", "--prune", "--exit-code").wantExit(exitDone).wantStdout("= quota", "not pruned: no applied file has stated it")
 
 	reconciletest.Do(m.Mesh, api.RegistryTrust, api.RegistryTrustIn{Prefix: "images.example", Key: newPublicKey(t)})
 	reconciletest.Do(m.Mesh, api.RouteProtect, api.RouteProtectIn{Target: "shop", User: "team", Password: secretValue})

@@ -178,7 +178,7 @@ func TestApplyRejectsMissingReferences(t *testing.T) {
 
 func TestApplyRejectsStalePlan(t *testing.T) {
 	m := newMeshForExport(t)
-	in := api.StateIn{File: "mesh.json", Document: []byte(`{"schema": 1, "assignments": []}`), Prune: true}
+	in := api.StateIn{File: "mesh.json", Document: []byte(`{"schema": 1, "assignments": [{"module": "db", "node": "n1"}]}`), Prune: true}
 	plan, err := api.StatePlan.Do(t.Context(), m, in)
 	if err != nil {
 		t.Fatal(err)

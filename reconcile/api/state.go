@@ -12,7 +12,9 @@ type StateIn struct {
 	File     string `json:"file,omitempty"`     // file name to show in errors
 	Document []byte `json:"document,omitempty"` // content of the mesh.json
 	Behind   bool   `json:"behind,omitempty"`   // ignore Document and read mesh.json from the repository selected by `mesh repo state`
-	Prune    bool   `json:"prune,omitempty"`    // remove the repositories, manual assignments and placements that the mesh.json omits
+	Prune    bool   `json:"prune,omitempty"`    // remove the entries that this mesh.json has stated before, and now omits
+	// Origin tells Document from other files, as in forge.example/shop/mesh.json. Files without one count as one file.
+	Origin string `json:"origin,omitempty"`
 	// RelocateStateful allows moving a stateful module to another node, even though its data is not moved
 	// with it.
 	RelocateStateful bool `json:"relocateStateful,omitempty"`

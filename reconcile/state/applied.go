@@ -16,11 +16,15 @@ import (
 // appliedState records what earlier applies have stated.
 type appliedState struct {
 	Fields  map[string]json.RawMessage         `json:"fields"`  // the last value of each top-level field of mesh.json
-	Entries map[string]map[string]appliedEntry `json:"entries"` // of the managed lists, by kind and name
+	Entries map[string]map[string]appliedEntry `json:"entries"` // by kind and name
 }
 
 type appliedEntry struct {
-	Version     string   `json:"version"`               // see [managedList.version]
+	Origins []string `json:"origins,omitempty"` // of the files that state it; see [api.StateIn.Origin]
+
+	// Only the managed lists have the remaining fields.
+
+	Version     string   `json:"version,omitempty"`     // see [managedList.version]
 	References  []string `json:"references,omitempty"`  // where its secret values came from
 	Ciphertexts string   `json:"ciphertexts,omitempty"` // their digests
 }
@@ -98,7 +102,7 @@ func (a appliedState) markReversals(current snapshot, changes []api.StateChange)
 		return fmt.Errorf("decode the last applied mesh.json: %w", err)
 	}
 	drifted := map[[2]string]bool{}
-	for _, change := range computeChanges(current, last).summary {
+	for _, change := range computeChanges(current, last, newOwnership(a, "", last)).summary {
 		drifted[[2]string{change.Kind, change.Name}] = change.Action != api.StateRemove
 	}
 	for i, change := range changes {

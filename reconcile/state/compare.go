@@ -30,6 +30,8 @@ type changeSet struct {
 	modules        []string // modules that puts refer to
 	addsModules    bool     // a new repository, environment or ref may bring modules that are not known yet
 	managed        managedChanges
+	owner          ownership
+	kept           []api.StateChange // see [api.StateOut.Kept]
 }
 
 // repositoryChange adds or updates a watched repository. The add field is nil if the repository exists and keeps
@@ -51,8 +53,8 @@ func (d *changeSet) addModuleChange(module, action, kind, name, detail string) {
 
 // computeChanges returns the changes that make the current state match a mesh.json. A top-level list that the
 // file omits, such as "assignments", causes no changes.
-func computeChanges(current snapshot, wanted schema.Mesh) changeSet {
-	d := changeSet{summary: []api.StateChange{}, replicaTakenOver: map[string]bool{}, managed: managedChanges{needed: map[string]string{}}}
+func computeChanges(current snapshot, wanted schema.Mesh, owner ownership) changeSet {
+	d := changeSet{summary: []api.StateChange{}, replicaTakenOver: map[string]bool{}, managed: managedChanges{needed: map[string]string{}}, owner: owner}
 	current = current.withoutTransient(wanted).withoutInstalled(wanted, slices.Concat(controlPlaneModules, sharedModules))
 	if wanted.Repositories != nil {
 		d.recordRepositoryChanges(current.repositories, wanted.Repositories)
@@ -84,7 +86,9 @@ func (d *changeSet) recordRepositoryChanges(current []api.Repository, wanted []s
 	for _, r := range current {
 		watched[repositoryKey(r.URL)] = r
 	}
+	d.owner.addList("repository")
 	for _, w := range wanted {
+		d.owner.markStated("repository", repositoryKey(w.URL))
 		r, known := watched[repositoryKey(w.URL)]
 		delete(watched, repositoryKey(w.URL))
 		if known {
@@ -94,7 +98,7 @@ func (d *changeSet) recordRepositoryChanges(current []api.Repository, wanted []s
 		}
 	}
 	for _, r := range current {
-		if _, left := watched[repositoryKey(r.URL)]; left {
+		if _, left := watched[repositoryKey(r.URL)]; left && d.mayRemove("", "repository", repositoryKey(r.URL)) {
 			d.unwatch = append(d.unwatch, r.URL)
 			d.addChangeToSummary(api.StateRemove, "repository", r.URL, "")
 		}
@@ -179,8 +183,10 @@ func (d *changeSet) recordAssignmentChanges(current []api.Assignment, wanted []s
 	for _, a := range current {
 		existing[a.Module+"@"+a.Node] = a
 	}
+	d.owner.addList("assignment")
 	for _, w := range wanted {
 		name := w.Module + "@" + w.Node
+		d.owner.markStated("assignment", name)
 		a, known := existing[name]
 		delete(existing, name)
 		if known && isManualAssignment(a) && maps.Equal(a.Settings, w.Settings) && maps.Equal(a.Bindings, w.Bindings) && explicitPin(a) == w.At {
@@ -204,9 +210,10 @@ func (d *changeSet) recordAssignmentChanges(current []api.Assignment, wanted []s
 		}
 	}
 	for _, a := range current {
-		if _, left := existing[a.Module+"@"+a.Node]; left && isManualAssignment(a) {
+		name := a.Module + "@" + a.Node
+		if _, left := existing[name]; left && isManualAssignment(a) && d.mayRemove(a.Module, "assignment", name) {
 			d.unassign = append(d.unassign, api.UnassignIn{Module: a.Module, Node: a.Node})
-			d.addModuleChange(a.Module, api.StateRemove, "assignment", a.Module+"@"+a.Node, "")
+			d.addModuleChange(a.Module, api.StateRemove, "assignment", name, "")
 		}
 	}
 }
@@ -225,14 +232,16 @@ var originDescriptions = map[string]string{
 }
 
 func (d *changeSet) diffSuspendedModules(current, wanted []string) {
+	d.owner.addList("suspension")
 	for _, module := range wanted {
+		d.owner.markStated("suspension", module)
 		if !slices.Contains(current, module) {
 			d.suspend = append(d.suspend, api.ModuleSuspendIn{Module: module, Suspended: true})
 			d.addModuleChange(module, api.StateAdd, "suspension", module, "")
 		}
 	}
 	for _, module := range current {
-		if !slices.Contains(wanted, module) {
+		if !slices.Contains(wanted, module) && d.mayRemove(module, "suspension", module) {
 			d.suspend = append(d.suspend, api.ModuleSuspendIn{Module: module})
 			d.addModuleChange(module, api.StateUpdate, "suspension", module, "builds resumed")
 		}

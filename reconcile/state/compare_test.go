@@ -37,6 +37,10 @@ func TestComputeChanges(t *testing.T) {
 		return schema.Mesh{Placements: p}
 	}
 	released.At, set.Settings = "", map[string]string{"port": "80"}
+	applied := appliedState{Entries: map[string]map[string]appliedEntry{}}
+	exported := newOwnership(applied, "", current.toMeshDocument())
+	computeChanges(current, current.toMeshDocument(), exported)
+	exported.record(false, false)
 	for name, c := range map[string]struct {
 		document schema.Mesh
 		want     []string
@@ -80,7 +84,7 @@ func TestComputeChanges(t *testing.T) {
 			want:     []string{"change assignment back@n1 port=80"},
 		},
 	} {
-		d := computeChanges(current, c.document)
+		d := computeChanges(current, c.document, newOwnership(applied, "", c.document))
 		var got []string
 		for _, x := range d.summary {
 			got = append(got, strings.TrimSpace(strings.Join([]string{x.Action, x.Kind, x.Name, x.Detail}, " ")))
@@ -97,7 +101,7 @@ func TestComputeChanges(t *testing.T) {
 }
 
 func TestCountsShrinkBeforeOthersGrow(t *testing.T) {
-	var d changeSet
+	d := changeSet{owner: newOwnership(appliedState{}, "", schema.Mesh{})}
 	d.diffCounts([]schema.MeshCount{{Module: "shop", Container: "queue", Count: 4}},
 		[]schema.MeshCount{{Module: "shop", Container: "mail", Count: 4}, {Module: "shop", Container: "queue", Count: 1}})
 	if len(d.summary) != 2 || d.summary[0].Name != "shop/queue" {

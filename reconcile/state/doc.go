@@ -24,6 +24,7 @@
 //     release lacks.
 //   - The managed lists, such as config and roles, are written by calling their own API methods within the apply's
 //     transaction. Their permissions, checks and audit records are therefore those of the commands.
-//   - Each apply records what it stated. That limits pruning, shows which entries a command has changed since, and ties a
-//     secret value to its ciphertext, so that comparing them needs no key.
+//   - Each apply records what its file stated. That shows which entries a command has changed since, and ties a secret value to its
+//     ciphertext, so that comparing them needs no key.
+//   - A file removes only the entries that it has stated and no other file states, so several files can share a mesh.
 package state

@@ -17,6 +17,7 @@ type document struct {
 	policies  []schema.MeshBackup // replaces Backup
 	files     sopsfile.Set
 	commit    string   // empty unless it is the watched file
+	origin    string   // see [api.StateIn.Origin]
 	part      filePart // zero for a whole file
 }
 

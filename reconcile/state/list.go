@@ -35,7 +35,9 @@ func (l list[E]) diff(d *changeSet, current, wanted []E) {
 	for _, entry := range current {
 		unlisted[l.name(entry)] = entry
 	}
+	d.owner.addList(l.kind)
 	for _, entry := range wanted {
+		d.owner.markStated(l.kind, l.name(entry))
 		previous, known := unlisted[l.name(entry)]
 		delete(unlisted, l.name(entry))
 		action, before := api.StateAdd, map[string]string{}
@@ -50,6 +52,9 @@ func (l list[E]) diff(d *changeSet, current, wanted []E) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(unlisted)) {
+		if !d.mayRemove(moduleOf(l.module, unlisted[name]), l.kind, name) {
+			continue
+		}
 		d.addModuleChange(moduleOf(l.module, unlisted[name]), api.StateRemove, l.kind, name, l.removal)
 		d.removals = append(d.removals, func(ctx context.Context, c *extension.MethodContext) error {
 			return nameError(l.kind, name, l.remove(ctx, c, unlisted[name]))

@@ -14,7 +14,7 @@ import (
 // managedChanges is the part of a [changeSet] that concerns the managed lists.
 type managedChanges struct {
 	puts, removals, records []writeStep
-	kept, waiting           []api.StateChange
+	waiting                 []api.StateChange
 	needed                  map[string]string // the digest of each ciphertext that the puts need, by reference
 	neededLater             []string          // the references of the waiting entries
 }
@@ -24,8 +24,10 @@ type listDiff[E any] struct {
 	managedList[E]
 	view     *view
 	files    sopsfile.Set
+	origin   string
 	changes  *changeSet
 	stated   map[string]appliedEntry // the entries that will match the file
+	listed   map[string]bool         // the entries that the file has, also the waiting ones
 	retained map[string]bool         // the entries whose record stays even if they do not exist; see [managedList.held]
 }
 
@@ -40,9 +42,16 @@ func (l managedList[E]) diff(ctx context.Context, v *view, wanted *document, cha
 		return err
 	}
 	isHeld := func(entry E) bool { return wanted.part.holds(l.kind, moduleOf(l.module, entry)) }
+	listed := map[string]bool{}
+	for _, entry := range entries {
+		listed[l.name(entry)] = true
+	}
 	entries = reject(entries, isHeld)
 	maps.DeleteFunc(unlisted, func(_ string, stored storedEntry[E]) bool { return isHeld(stored.Entry) })
-	d := listDiff[E]{managedList: l, view: v, files: wanted.files, changes: changes, stated: map[string]appliedEntry{}, retained: map[string]bool{}}
+	d := listDiff[E]{
+		managedList: l, view: v, files: wanted.files, origin: wanted.origin, changes: changes,
+		stated: map[string]appliedEntry{}, listed: listed, retained: map[string]bool{},
+	}
 	for _, entry := range entries {
 		if err := d.addStated(ctx, entry, unlisted); err != nil {
 			return err
@@ -145,11 +154,11 @@ func (d listDiff[E]) findObstacle(ctx context.Context, entry E, previous *E) (st
 func (d listDiff[E]) addUnlisted(ctx context.Context, entry E) error {
 	change := api.StateChange{Action: api.StateRemove, Kind: d.kind, Name: d.name(entry), Module: moduleOf(d.module, entry)}
 	_, managed := d.view.applied.Entries[d.kind][change.Name]
+	change.Detail = d.view.applied.whyKept(d.origin, d.kind, change.Name)
 	switch {
 	case !managed && slices.Contains(d.view.current.transient, change.Module):
 		return nil
-	case !managed:
-		change.Detail = "no applied file has stated it"
+	case change.Detail != "":
 	case d.remove == nil || (d.protected != nil && d.protected(d.view, entry)):
 		change.Detail = "only its own command removes it"
 	default:
@@ -164,7 +173,7 @@ func (d listDiff[E]) addUnlisted(ctx context.Context, entry E) error {
 		return err
 	}
 	if readable {
-		d.changes.managed.kept = append(d.changes.managed.kept, change)
+		d.changes.kept = append(d.changes.kept, change)
 	}
 	return nil
 }
@@ -177,6 +186,9 @@ func (d listDiff[E]) record(ctx context.Context, w *writer) error {
 	}
 	records := map[string]appliedEntry{}
 	for name, record := range w.applied.Entries[d.kind] {
+		if !d.listed[name] {
+			record = record.droppedBy(d.origin)
+		}
 		if _, exists := current[name]; exists || d.retained[name] {
 			records[name] = record
 		}
@@ -190,7 +202,8 @@ func (d listDiff[E]) record(ctx context.Context, w *writer) error {
 			})
 		}
 		record.Version = d.version(stored)
-		records[name] = record
+		record.Origins = records[name].Origins
+		records[name] = record.statedBy(d.origin)
 	}
 	w.applied.Entries[d.kind] = records
 	return nil

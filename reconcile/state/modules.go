@@ -53,7 +53,7 @@ func (d *changeSet) diffShares(current, wanted []schema.MeshShare) {
 	shares.diff(d, current, wanted)
 }
 
-// diffStopped starts an unlisted module even without --prune, because that removes nothing.
+// diffStopped starts an unlisted module of the file even without --prune, because that removes nothing.
 func (d *changeSet) diffStopped(current, wanted []string) {
 	if wanted == nil {
 		return
@@ -64,11 +64,17 @@ func (d *changeSet) diffStopped(current, wanted []string) {
 			return inventory.SetStopped(ctx, c.Context, c.Tx, module, stopped)
 		})
 	}
+	d.owner.addList("module")
+	for _, module := range wanted {
+		d.owner.markStated("module", module)
+	}
 	for _, module := range without(wanted, current) {
 		d.modules = append(d.modules, module)
 		set(module, true, "stops with the next push")
 	}
 	for _, module := range without(current, wanted) {
-		set(module, false, "starts with the next push")
+		if d.mayRemove(module, "module", module) {
+			set(module, false, "starts with the next push")
+		}
 	}
 }

@@ -32,7 +32,8 @@ func TestOverridesAreComparedByTheirEffect(t *testing.T) {
 		"base changed":           {"c", replicaConfigs{"n1": b}, "settings.v=c (was a)"},
 	} {
 		web.Settings, web.Overrides = config(c.base).Settings, c.overrides
-		got := cmp.Or(computeChanges(current, schema.Mesh{Placements: []schema.MeshPlacement{web}}).summary...).Detail
+		file := schema.Mesh{Placements: []schema.MeshPlacement{web}}
+		got := cmp.Or(computeChanges(current, file, newOwnership(appliedState{}, "", file)).summary...).Detail
 		if got != c.want {
 			t.Errorf("%s: change = %q, want %q", name, got, c.want)
 		}
@@ -48,7 +49,7 @@ func TestPreviewsAreNeitherExportedNorPruned(t *testing.T) {
 		t.Errorf("export = %+v, want no preview", exported)
 	}
 	for _, document := range []schema.Mesh{exported, {Placements: current.placements}} {
-		if changes := computeChanges(current, document).summary; len(changes) > 0 {
+		if changes := computeChanges(current, document, newOwnership(appliedState{}, "", document)).summary; len(changes) > 0 {
 			t.Errorf("changes = %+v, want none", changes)
 		}
 	}

@@ -29,7 +29,7 @@ func (p filePart) load() (*document, error) {
 		return d, nil
 	}
 	selected := reject(d.variables, func(v variable) bool { return v.Config.Previews || !p.Variables(v.Config.Module, v.Name) })
-	return &document{Schema: d.Schema, variables: selected, files: d.files, commit: d.commit, part: p}, nil
+	return &document{Schema: d.Schema, variables: selected, files: d.files, commit: d.commit, origin: d.origin, part: p}, nil
 }
 
 func (p filePart) holds(kind, module string) bool { return p.Held[module] && kind != "password" }

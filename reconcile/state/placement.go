@@ -64,11 +64,13 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 	for _, p := range current.placements {
 		existing[p.Name()] = p
 	}
+	d.owner.addList("placement")
 	for _, p := range document {
 		if !p.To.IsZero() && !p.To.After(current.readAt) {
 			continue // treat an expired placement as absent
 		}
 		p = toMeshPlacement(toPlaceRequest(current.withImpliedOverrides(p))) // round CPUs to millicores, as they are stored
+		d.owner.markStated("placement", p.Name())
 		before, known := existing[p.Name()]
 		delete(existing, p.Name())
 		if !p.From.After(current.readAt) || (known && before.From.IsZero()) { // a placement's start time is not stored once it has started, so do not compare it
@@ -87,7 +89,7 @@ func (d *changeSet) recordPlacementChanges(current snapshot, document []schema.M
 		d.place = append(d.place, toPlaceRequest(p))
 	}
 	for _, p := range current.placements {
-		if _, left := existing[p.Name()]; left {
+		if _, left := existing[p.Name()]; left && d.mayRemove(p.Module, "placement", p.Name()) {
 			d.unplace = append(d.unplace, api.PlaceIn{Module: p.Module, Pool: p.Pool, Tenant: p.Tenant, Replicas: new(int)})
 			d.addModuleChange(p.Module, api.StateRemove, "placement", p.Name(), "")
 		}

@@ -59,7 +59,7 @@ func Extension() extension.Extension {
 // planMeshDocument previews the changes that a mesh.json would make, by applying it in a savepoint and
 // rolling back.
 func planMeshDocument(ctx context.Context, c *extension.MethodContext, in api.StateIn) (api.StateOut, error) {
-	desired, err := loadRequestedMeshJSON(ctx, c, in)
+	desired, err := loadCurrentMeshJSON(ctx, c, in)
 	if err != nil {
 		return api.StateOut{}, err
 	}
@@ -82,7 +82,7 @@ func Rehearse(ctx context.Context, c *extension.MethodContext, file *builds.Mesh
 }
 
 func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in api.StateApplyIn) (api.StateOut, error) {
-	desired, err := loadRequestedMeshJSON(ctx, c, in.StateIn)
+	desired, err := loadCurrentMeshJSON(ctx, c, in.StateIn)
 	if err != nil {
 		return api.StateOut{}, err
 	}
@@ -139,6 +139,7 @@ func applyMeshJSON(ctx context.Context, c *extension.MethodContext, desired *doc
 		return out, err
 	}
 	out.Notes = append(out.Notes, w.notes...)
+	changes.owner.record(in.Prune, len(desired.part.Held) > 0)
 	recorded, err := v.applied.store(ctx, c.Tx, desired.Mesh)
 	if err != nil {
 		return api.StateOut{}, err
@@ -152,7 +153,7 @@ func applyMeshJSON(ctx context.Context, c *extension.MethodContext, desired *doc
 
 func describePlan(ctx context.Context, v *view, desired *document, changes changeSet, prune bool) (api.StateOut, error) {
 	out := api.StateOut{
-		Changes: changes.summary, Commit: desired.commit, Kept: changes.managed.kept, Waiting: changes.managed.waiting,
+		Changes: changes.summary, Commit: desired.commit, Kept: changes.kept, Waiting: changes.managed.waiting,
 	}
 	needed := slices.Collect(maps.Keys(changes.managed.needed))
 	if desired.part.BeforeBuilds {

@@ -94,7 +94,8 @@ func (v *view) requireConfigReader(ctx context.Context, configs []schema.MeshCon
 
 // compare returns all changes that make the mesh match the document, with the reversals first.
 func (v *view) compare(ctx context.Context, wanted *document) (changeSet, error) {
-	d := computeChanges(wanted.part.hideHeld(v.current, wanted.Mesh))
+	current, file := wanted.part.hideHeld(v.current, wanted.Mesh)
+	d := computeChanges(current, file, newOwnership(v.applied, wanted.origin, file))
 	if err := v.applied.markReversals(v.current, d.summary); err != nil {
 		return d, err
 	}
@@ -109,7 +110,7 @@ func (v *view) compare(ctx context.Context, wanted *document) (changeSet, error)
 	return d, nil
 }
 
-// export writes every list that the caller may read. An empty list makes a later addition a difference.
+// export writes every list that the caller may read. An empty list makes a plan name later additions.
 func (v *view) export(ctx context.Context) (api.StateExportOut, error) {
 	out := api.StateExportOut{Omitted: map[string]string{}}
 	d := &document{Mesh: v.current.toMeshDocument()}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -96,8 +97,37 @@ func decodeMeshFile(file *builds.MeshFile) (*document, error) {
 		return nil, err
 	}
 	d.commit = file.Commit
+	d.origin = watchedOrigin(file.Repository)
 	return d, nil
 }
+
+// loadCurrentMeshJSON is like [loadRequestedMeshJSON], but refuses a watched file whose repository may have a newer one.
+func loadCurrentMeshJSON(ctx context.Context, c *extension.MethodContext, in api.StateIn) (*document, error) {
+	desired, err := loadRequestedMeshJSON(ctx, c, in)
+	if err != nil {
+		return nil, err
+	}
+	if !in.Behind || c.Parent.Part != nil {
+		return desired, nil
+	}
+	repositories, err := builds.Repositories(ctx, c.Tx)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range repositories {
+		hasFailed := r.Message != "" && r.State != catalogue.StateOK && !isSuspended(r)
+		if hasFailed && watchedOrigin(r.URL) == desired.origin {
+			return nil, &api.Error{
+				Code: api.CodeConflict, Message: "cannot read the newest mesh.json of " + r.URL + ": " + r.State,
+				Remedy: "mesh repo ls shows the cause; to apply the file of a checkout: mesh apply -f mesh.json",
+			}
+		}
+	}
+	return desired, nil
+}
+
+// watchedOrigin returns the [api.StateIn.Origin] of a repository's mesh.json.
+func watchedOrigin(url string) string { return repositoryKey(url) + "/mesh.json" }
 
 // loadRequestedMeshJSON returns the mesh.json included in the request. If in.Behind is set, it instead loads
 // mesh.json from the repository that the operator selected with `mesh repo state`.
@@ -110,7 +140,12 @@ func loadRequestedMeshJSON(ctx context.Context, c *extension.MethodContext, in a
 		if err != nil {
 			return nil, &api.Error{Code: api.CodeInvalidInput, Message: err.Error()}
 		}
-		return newDocument(desired, in.Encrypted)
+		d, err := newDocument(desired, in.Encrypted)
+		if err != nil {
+			return nil, err
+		}
+		d.origin = in.Origin
+		return d, nil
 	}
 	file, err := builds.ReadMeshFile(ctx, c.Tx)
 	switch {

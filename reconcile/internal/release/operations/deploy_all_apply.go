@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/project/buildrules"
+	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -52,6 +53,9 @@ func (a *commitApplier) compare(ctx context.Context, r commitRun) error {
 	if err != nil {
 		return err
 	}
+	if in.Prune {
+		noteKept(r, plan.Kept)
+	}
 	a.Matches = len(plan.Changes)+len(plan.Waiting)+len(plan.Missing) == 0 && !plan.Unrecorded
 	changes := effectiveChanges(plan, in.Prune)
 	if len(changes) > 0 {
@@ -74,6 +78,17 @@ func (a *commitApplier) compare(ctx context.Context, r commitRun) error {
 	plan.Missing = nil // the builds may supply them
 	r.Commit.Proposed = &plan
 	return r.ask()
+}
+
+// noteKept names the entries that pruning leaves alone.
+func noteKept(r commitRun, kept []api.StateChange) {
+	var names []string
+	for _, entry := range kept {
+		names = append(names, entry.Kind+" "+entry.Name)
+	}
+	if len(names) > 0 {
+		r.note("not pruned: %s; mesh apply --behind --prune --dry-run shows why", shortlist.Join(names, ", ", 10))
+	}
 }
 
 func (a *commitApplier) accept(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation, values *map[string]string) error {

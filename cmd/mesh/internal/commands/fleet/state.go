@@ -62,9 +62,9 @@ func applyCommand(a *cli.App) *cobra.Command {
 		Short: "Apply the configuration in a mesh.json file to the mesh; nodes change at the next push",
 		Long: "Update the mesh's configuration to match a document in the format of 'mesh export'. The changes\n" +
 			"are shown first and then applied atomically. Nodes change at the next push.\n\n" +
-			"Repositories, assignments and placements that are missing from the document are removed only with\n" +
-			"--prune; -y alone removes nothing. If the document omits a whole section, such as \"assignments\",\n" +
-			"that part of the configuration is left unchanged.\n\n" +
+			"Entries are removed only with --prune, and only if this file has stated them before; -y alone removes\n" +
+			"nothing. If the document omits a whole section, such as \"assignments\", that part of the\n" +
+			"configuration is left unchanged.\n\n" +
 			"If a value in one of the document's SOPS files has changed, the command runs your sops on that file.\n\n" + cli.ExitHelp,
 		Example: "  mesh apply -f mesh.json --dry-run\n  mesh apply --behind --prune",
 		Args:    cobra.NoArgs,
@@ -114,7 +114,7 @@ func applyCommand(a *cli.App) *cobra.Command {
 	flags := command.Flags()
 	flags.StringVarP(&file, "file", "f", "", "mesh.json file to apply; use - for standard input")
 	flags.BoolVar(&behind, "behind", false, "apply the mesh.json from the mesh's configuration repository (see 'mesh repo state') instead of a local file")
-	flags.BoolVar(&prune, "prune", false, "also remove the entries, such as assignments and environments, that are missing from the lists of the mesh.json")
+	flags.BoolVar(&prune, "prune", false, "also remove the entries, such as assignments and environments, that were deleted from the lists of the mesh.json")
 	flags.BoolVar(&dryRun, "dry-run", false, "show the changes without applying them")
 	flags.BoolVar(&exitCode, "exit-code", false, "with --dry-run, exit with code 3 if the mesh's configuration differs from the mesh.json")
 	return command

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/meshjson"
+	"github.com/mesh-control/mesh/internal/git/worktree"
 	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -27,5 +28,8 @@ func readMeshJSON(ctx context.Context, a *cli.App, in *api.StateIn) (err error) 
 		return err
 	}
 	in.Encrypted = encrypted.Contents
+	if file != "-" {
+		in.Origin = worktree.OriginOf(file)
+	}
 	return nil
 }
