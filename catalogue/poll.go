@@ -86,7 +86,7 @@ func (s *Service) pollRepository(ctx context.Context, id int64) error {
 	// head.Ref counts as unchanged; it means that the repository is pinned to a commit without a branch or
 	// tag.
 	if head.Commit == repo.Commit && (head.Ref == repo.HeadRef || head.Ref == "") && repo.Reader == readerVersion {
-		return s.recordUnchangedPoll(ctx, repo)
+		return s.recordUnchangedPoll(ctx, repo, describeUnorderedTags(head))
 	}
 	start := time.Now()
 	err = s.fetchAndRecordCommit(ctx, repo, auth, limits)
@@ -115,15 +115,23 @@ func (s *Service) shouldUpdateLastChecked(repo repository) bool {
 }
 
 // recordUnchangedPoll handles a poll that found no new commit. It writes to the database only if the
-// repository was marked as failing or its last-checked time needs updating.
-func (s *Service) recordUnchangedPoll(ctx context.Context, repo repository) error {
-	if repo.State != StateOK {
-		return s.recordRepositoryState(ctx, repo, StateOK, "", false)
+// repository was marked as failing, or if its message or last-checked time needs updating.
+func (s *Service) recordUnchangedPoll(ctx context.Context, repo repository, message string) error {
+	if repo.State != StateOK || repo.Message != message {
+		return s.recordRepositoryState(ctx, repo, StateOK, message, false)
 	}
 	if s.shouldUpdateLastChecked(repo) {
-		return s.recordRepositoryState(ctx, repo, StateOK, "", true)
+		return s.recordRepositoryState(ctx, repo, StateOK, message, true)
 	}
 	return nil
+}
+
+// describeUnorderedTags returns the message of a readable repository, which is usually empty.
+func describeUnorderedTags(head git.Head) string {
+	if head.Unordered == "" {
+		return ""
+	}
+	return "tags without a version such as 1.2.3 are skipped: " + head.Unordered
 }
 
 // recordPollFailure stores why the repository cannot be read and returns err. Errors that the repository did not

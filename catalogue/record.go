@@ -151,9 +151,9 @@ func (s *Service) recordCommit(ctx context.Context, repo repository, head commit
 		if err := recordMeshFile(ctx, tx, c, diff.meshFile); err != nil {
 			return err
 		}
-		if _, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET state = 'ok', message = '', head_ref = $2, commit = $3,
+		if _, err := tx.Exec(ctx, `UPDATE catalogue.repositories SET state = 'ok', message = $9, head_ref = $2, commit = $3,
 committed_at = $4, reader = $5, last_checked = $6, last_success = $7, modules = $8 WHERE id = $1`,
-			repo.ID, head.Ref, head.Commit, head.committedAt, readerVersion, repo.ReadAt, now, diff.modules); err != nil {
+			repo.ID, head.Ref, head.Commit, head.committedAt, readerVersion, repo.ReadAt, now, diff.modules, describeUnorderedTags(head.Head)); err != nil {
 			return err
 		}
 		return publishChange(ctx, tx, "sources", repo.URL, struct {

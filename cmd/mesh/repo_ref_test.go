@@ -105,6 +105,27 @@ func TestPatternFollowsTheHighestReleaseAndNeverStepsDownByItself(t *testing.T) 
 	m.awaitVersion("shop", "v1.10.2")
 }
 
+func TestPatternFollowsCalendarTagsAndNamesThoseThatItSkips(t *testing.T) {
+	m := newGitMesh(t)
+	url := m.repo.URL()
+	for _, tag := range []string{"v2026.11.0", "v2026.12.1", "v2027.01.0", "v2027.02.0-rc9", "v2027.02.0-rc10"} {
+		m.commitVersion("shop", tag)
+		m.repo.Run("tag", tag)
+	}
+	m.mustRun("repo add "+url+" --ref v*", "assign shop --node n1", "deploy shop -y", "repo show "+url).wantStdout("v* (v2027.01.0)")
+	m.wantVersion("shop", "v2027.01.0")
+	m.mustRun("repo add "+url+" --ref v*-rc* --env next", "assign shop-next --node n1", "deploy shop-next -y")
+	m.wantVersion("shop-next", "v2027.02.0-rc10")
+
+	m.repo.Run("tag", "v2027.03_final")
+	m.mustRun("deploy shop -y").wantStderr("skipped: v2027.03_final")
+	m.mustRun("repo show " + url).wantStdout("skipped: v2027.03_final")
+	m.repo.Run("tag", "v2027.04")
+	if shown := m.mustRun("repo refresh").wantStdout("v* (v2027.04)").stdout; strings.Contains(shown, "skipped") {
+		t.Errorf("repo refresh = %q, want no note of an older tag", shown)
+	}
+}
+
 func TestCatalogueSaysThatItDoesNotReadSubmodules(t *testing.T) {
 	m := newGitMesh(t)
 	commit := func() {

@@ -115,6 +115,8 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 type Head struct {
 	Ref    string
 	Commit string
+	// Unordered names the tags that match a pattern and may be newer than Ref, for display; see [gitref.Unordered].
+	Unordered string
 }
 
 // LsRemote resolves ref in the repository at address. An empty ref means HEAD, and 40 hex digits mean a

@@ -131,7 +131,15 @@ func resolveLocalRef(repository *filesystem.Storage, address, ref string) (resol
 	if name == plumbing.HEAD {
 		return resolveLocalCommit(repository, address, reference.Hash().String())
 	}
-	return resolvedRef{Ref: name.String(), Commit: peelTags(repository, reference.Hash()).String(), want: reference.Hash()}, nil
+	resolved := resolvedRef{Ref: name.String(), Commit: peelTags(repository, reference.Hash()).String(), want: reference.Hash()}
+	if gitref.IsPattern(ref) {
+		refs, err := localRefs(repository, address)
+		if err != nil {
+			return resolvedRef{}, err
+		}
+		resolved.Unordered = listUnorderedTags(refs, ref, resolved.Ref)
+	}
+	return resolved, nil
 }
 
 // peelTags follows annotated tags to their final target.

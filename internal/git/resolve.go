@@ -12,6 +12,7 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/transport"
 
 	"github.com/mesh-control/mesh/internal/git/gitref"
+	"github.com/mesh-control/mesh/internal/shortlist"
 )
 
 // resolvedRef holds a commit and want, the hash to request from the server when fetching that commit.
@@ -57,7 +58,17 @@ func resolveRef(advertised *packp.AdvRefs, address, ref string) (resolvedRef, er
 	if err != nil {
 		return resolvedRef{}, err
 	}
-	return resolveAdvertisedRefToCommit(advertised, name, advertised.References[name]), nil
+	resolved := resolveAdvertisedRefToCommit(advertised, name, advertised.References[name])
+	resolved.Unordered = listUnorderedTags(advertised.References, ref, name)
+	return resolved, nil
+}
+
+// listUnorderedTags returns [Head.Unordered] for a ref that stands for the given full name.
+func listUnorderedTags(refs map[string]plumbing.Hash, ref, name string) string {
+	if !gitref.IsPattern(ref) {
+		return ""
+	}
+	return sanitizeMessage(shortlist.Join(gitref.Unordered(ref, name, slices.Collect(maps.Keys(refs))), ", ", 5))
 }
 
 // resolveAdvertisedRefToCommit returns the commit for a ref that the git server listed. For an annotated tag,

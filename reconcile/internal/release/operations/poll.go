@@ -5,8 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/git/giturl"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -83,7 +85,7 @@ func (p poll) await(ctx context.Context, r *runner, timeout time.Duration) (stal
 	if !s.pending {
 		return s.failed, nil
 	}
-	catalogue, err := builds.Catalogue(ctx, r.Store)
+	reader, err := builds.Catalogue(ctx, r.Store)
 	if err != nil {
 		return false, err
 	}
@@ -91,8 +93,8 @@ func (p poll) await(ctx context.Context, r *runner, timeout time.Duration) (stal
 		timeout = firstReadTimeout
 	}
 	switch waited := r.Clock.Now().Sub(p.Requested); {
-	case catalogue.State != api.CatalogueOK:
-		r.note("catalogue %s: %s", catalogue.State, catalogue.Message)
+	case reader.State != api.CatalogueOK:
+		r.note("catalogue %s: %s", reader.State, reader.Message)
 		return true, nil
 	case waited > timeout:
 		r.note("warning: the catalogue has not read %s within %s", p.subject(), timeout)
@@ -102,6 +104,17 @@ func (p poll) await(ctx context.Context, r *runner, timeout time.Duration) (stal
 	}
 	p.wakeWhenDone(ctx, r)
 	return false, errWaiting
+}
+
+// noteUnorderedTags repeats what the catalogue has recorded about a readable source, which names the tags that its pattern skips.
+func noteUnorderedTags(ctx context.Context, r *runner, module api.ModuleStatus) error {
+	message, err := store.Value[string](ctx, r.Store, "read the state of the source of "+module.Module,
+		`SELECT coalesce(min(message), '') FROM catalogue.repositories WHERE url = $1 AND state = $2`,
+		catalogue.SourceKey(module.Repository, module.Environment), repositoryOK)
+	if message != "" {
+		r.note("warning: %s", message)
+	}
+	return err
 }
 
 func (p poll) subject() string {
