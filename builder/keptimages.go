@@ -65,7 +65,11 @@ func (r *buildRun) startTagLookup(ctx context.Context, reference string) <-chan 
 
 // isUpdatedOnRequest applies an artifact's update policy. hasVolumes means that its image declares a VOLUME.
 func isUpdatedOnRequest(m *schema.Module, artifact string, hasVolumes bool) bool {
-	if policy := m.Artifacts[artifact].Update; policy != schema.UpdateOnRequestWithData {
+	policy := m.Artifacts[artifact].Update
+	if policy == "" && m.Artifacts[artifact].Kind == schema.KindUpstream && !isImported(m.Artifacts[artifact].Reference) {
+		policy = schema.UpdateOnRequestWithData
+	}
+	if policy != schema.UpdateOnRequestWithData {
 		return policy == schema.UpdateOnRequest
 	}
 	holdsData := func(mount schema.Mount) bool { return !mount.ReadOnly && !mount.Disposable }
@@ -73,6 +77,9 @@ func isUpdatedOnRequest(m *schema.Module, artifact string, hasVolumes bool) bool
 		return r.Artifact == artifact && slices.ContainsFunc(r.Mounts, holdsData)
 	})
 }
+
+// isImported reports whether an image has no outside registry, so that only an import or an upgrade of Mesh moves its tag.
+func isImported(reference string) bool { return strings.HasPrefix(reference, registry.LocalHost+"/") }
 
 // checkToolchainsUpdated fails a build that was asked to update its images, if it would use a toolchain's last copy.
 func (r *buildRun) checkToolchainsUpdated() error {

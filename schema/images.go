@@ -5,9 +5,9 @@ type UpdatePolicy string
 
 // The values of [UpdatePolicy].
 const (
-	UpdateAutomatic         UpdatePolicy = "automatic"            // in every build; the default
+	UpdateAutomatic         UpdatePolicy = "automatic"            // in every build; the default for base images
 	UpdateOnRequest         UpdatePolicy = "on-request"           // only in a build with [Job.UpdateImages]
-	UpdateOnRequestWithData UpdatePolicy = "on-request-with-data" // on request if its container has persistent data
+	UpdateOnRequestWithData UpdatePolicy = "on-request-with-data" // on request if its container has persistent data; the default for an upstream artifact
 )
 
 // UsedImage is an outside image that an earlier build of a module copied or built on.

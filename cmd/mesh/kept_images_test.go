@@ -138,7 +138,7 @@ func TestLongRenamedVolumeHoldsTheModuleBack(t *testing.T) {
 	useVolume("pages")
 	f.run("launch", f.repo.URL(), "-y").wantExit(exitDone)
 	f.shell("web", "touch /data/monday", "")
-	f.run("doctor").wantStdout("any deploy can update its image", "x-mesh-update: on-request")
+	f.publish("web:1", "two") // the module has data, and sets no update policy
 
 	useVolume("content")
 	held := f.deploy()
@@ -149,7 +149,7 @@ func TestLongRenamedVolumeHoldsTheModuleBack(t *testing.T) {
 	f.followHint(held, "to keep the data")
 	f.shell("web", "touch /data/tuesday", "")
 	f.deploy().wantExit(exitDone)
-	f.shell("web", "ls /data", "monday tuesday")
+	f.shell("web", "ls /data; cat /patch-level", "monday tuesday one")
 	f.run("volume", "ls").wantStdout("shop/content", "also named pages")
 
 	f.run("stop", "shop", "-y").wantExit(exitDone)

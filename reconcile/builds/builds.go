@@ -297,7 +297,7 @@ func (b *Builds) selfCheck(ctx context.Context, c *extension.Context) ([]api.Fin
 		})
 	}
 	for _, check := range []func(context.Context, inventory.Queryer) ([]api.Finding, error){
-		checkCatalogue, b.checkModules, b.checkBuilders, findUnresolvableUpstreamTags, findMovingImagesWithData, checkReleaseAge,
+		checkCatalogue, b.checkModules, b.checkBuilders, findUnresolvableUpstreamTags, checkReleaseAge,
 	} {
 		found, err := check(ctx, c.Store)
 		if err != nil {

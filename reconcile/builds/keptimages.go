@@ -2,19 +2,14 @@ package builds
 
 import (
 	"context"
-	"fmt"
 	"maps"
-	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/build/recipe"
-	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -139,61 +134,4 @@ func markNewerImages(
 		m.manifest.Moved = slices.DeleteFunc(m.manifest.Moved, func(tag catalogue.Moved) bool { return slices.Contains(m.newerImages, tag.Reference) })
 	}
 	return nil
-}
-
-// findMovingImagesWithData reports the modules that run an upstream image on persistent data and have chosen no update policy.
-func findMovingImagesWithData(ctx context.Context, q inventory.Queryer) (findings []api.Finding, _ error) {
-	index := newModuleIndex(nil, true)
-	if err := addCatalogueModulesToIndex(ctx, q, index); err != nil {
-		return nil, err
-	}
-	if err := addAssignedNodesToIndex(ctx, q, index); err != nil {
-		return nil, err
-	}
-	volumes, err := inventory.Volumes(ctx, q, api.VolumeListIn{})
-	if err != nil {
-		return nil, err
-	}
-	hasImageVolume := map[string]bool{}
-	for _, v := range volumes {
-		hasImageVolume[v.Resource] = true
-	}
-	for _, name := range index.sortedNames() {
-		m := index.modules[name]
-		moving := m.movingImagesWithData(hasImageVolume)
-		if len(moving) == 0 {
-			continue
-		}
-		own, err := inventory.IsOwnModule(ctx, q, name)
-		if err != nil {
-			return nil, err
-		}
-		if own { // an upgrade of Mesh moves its images
-			continue
-		}
-		fix := `add "update": "on-request" to the artifact in module.json`
-		if m.document.Compose != nil {
-			fix = `add "x-mesh-update: on-request" to the service, or "update": "on-request-with-data" to "compose" in module.json`
-		}
-		findings = append(findings, api.Finding{
-			Check: "builds.moving-images", Severity: extension.SeverityInfo, Fix: fix,
-			Message: fmt.Sprintf("%s has persistent data, and any deploy can update its image %s", name, strings.Join(moving, ", ")),
-		})
-	}
-	return findings, nil
-}
-
-func (m *moduleBuildState) movingImagesWithData(hasImageVolume map[string]bool) (references []string) {
-	if m.document == nil || len(m.nodes) == 0 {
-		return nil
-	}
-	for _, r := range m.document.Resources {
-		a := m.document.Artifacts[r.Artifact]
-		follows := a.Kind == schema.KindUpstream && a.Update == "" && !strings.Contains(a.Reference, "@")
-		hasData := hasImageVolume[path.Join(m.name, r.ID)] || slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly && !m.Disposable })
-		if follows && hasData && !slices.Contains(references, a.Reference) {
-			references = append(references, a.Reference)
-		}
-	}
-	return references
 }
