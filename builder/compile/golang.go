@@ -60,7 +60,9 @@ func planGoBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 		j.Unclear = severalPrograms
 	}
 	if len(project.mains) == 1 {
-		j.warnIgnoredProcfileArguments(src, o)
+		if err := checkProcfileArguments(src, o); err != nil {
+			return nil, err
+		}
 	}
 	env := []string{"GOPATH=" + path.Join(at.Home, "go"), "GOMODCACHE=" + at.Cache("mod"), "GOCACHE=" + at.Cache(goBuildCache)}
 	env = append(env, "GOARCH="+o.arch())

@@ -41,12 +41,13 @@ func productFromBinaries(collected []archive.Entry, src sourceFiles, remedy, emp
 // programCall matches a shell command up to the program's arguments, such as "A=1 go run ./cmd/x".
 var programCall = regexp.MustCompile(`^(\w+=\S*\s+)*(exec\s+)?(go run\s+(-\S+\s+)*\S+|cargo run.*?(\s--\s|$)|\S+)\s*`)
 
-// warnIgnoredProcfileArguments adds a warning if the Procfile passes arguments to a bundle's only executable.
-// Mesh ignores those arguments, because using them would change how existing bundles start.
-func (j *Job) warnIgnoredProcfileArguments(src sourceFiles, o Options) {
-	if o.Container && !o.OwnStart && !o.OwnArgs && programCall.ReplaceAllString(procfileCommand(src), "") != "" {
-		j.Warnings = append(j.Warnings, `the Procfile's arguments are ignored because the bundle has one program; put them in the container's "command"`)
+// checkProcfileArguments refuses a Procfile that passes arguments to a bundle's only executable, which would start without them.
+func checkProcfileArguments(src sourceFiles, o Options) error {
+	if !o.Container || o.OwnStart || o.OwnArgs || programCall.ReplaceAllString(procfileCommand(src), "") == "" {
+		return nil
 	}
+	return fault.Failed(ReasonSource, `put them in the container's "command", or add "procfile" to module.json`,
+		"the program would start without the arguments in the Procfile")
 }
 
 // withRuntimeFiles adds the source files that match patterns to the bundle. It sets the working directory to

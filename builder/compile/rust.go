@@ -67,7 +67,9 @@ func planRustBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	}
 	j := &Job{Collect: path.Join(at.Out, "bin"), RunsCode: "build scripts and procedural macros of its crates, if it has any"}
 	if hasSingleBinaryTarget(tree.subtree(path.Join(o.Dir, o.Package))) {
-		j.warnIgnoredProcfileArguments(src, o)
+		if err := checkProcfileArguments(src, o); err != nil {
+			return nil, err
+		}
 	}
 	j.Finish = func(collected []archive.Entry) (Product, error) {
 		return assembleRustBundle(collected, src, workspace, o)

@@ -1,13 +1,14 @@
 package plan_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestCheckWarnsOfIgnoredProcfileArguments(t *testing.T) {
+func TestCheckRefusesIgnoredProcfileArguments(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		language, pkg, process, fields string
@@ -26,8 +27,8 @@ func TestCheckWarnsOfIgnoredProcfileArguments(t *testing.T) {
 			"app/Cargo.toml": "[package]\nname='a'\n", "app/src/main.rs": "", "app/Procfile": "web: " + c.process,
 		})
 		m.Artifacts["i"] = schema.Artifact{Kind: schema.KindBundle, Path: ".", Language: c.language, Package: c.pkg}
-		if got := strings.Join(m.Warnings(), "\n"); strings.Contains(got, "arguments are ignored") != c.want || len(m.Check()) > 0 {
-			t.Errorf("%+v: warnings = %q, problems = %v", c, got, m.Check())
+		if got := m.Check(); (len(got) > 0) != c.want || strings.Contains(fmt.Sprint(got), "without the arguments") != c.want {
+			t.Errorf("%+v: problems = %v", c, got)
 		}
 	}
 }
