@@ -17,7 +17,7 @@ const OutputFormatsAnnotation = "outputs"
 func (a *App) CheckOutputFormat(cmd *cobra.Command) error {
 	formats := []string{"table", "json"}
 	if flag := cmd.Flag("output"); flag != cmd.Root().Flag("output") && slices.Contains(formats, flag.Value.String()) {
-		fmt.Fprintf(a.Stderr, "warning: for %s, -o names a file and not a format; it writes ./%s\n", cmd.CommandPath(), flag.Value)
+		return UsageError("for %s, -o names a file and not a format; to write that file: -o ./%s", cmd.CommandPath(), flag.Value)
 	}
 	if custom := cmd.Annotations[OutputFormatsAnnotation]; custom != "" {
 		formats = strings.Fields(custom)
