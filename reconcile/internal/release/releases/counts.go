@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,7 +17,6 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/capacity"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -191,29 +189,14 @@ func containerOf(process string, resources []schema.Resource) string {
 	return strings.ReplaceAll(strings.ToLower(process), "_", "-")
 }
 
-// describeCounts adds the changed counts to a plan, and warns of files that added copies will not have.
-func (p *planner) describeCounts(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
-	grows := map[string]bool{}
+// describeCounts adds the changed counts to a plan.
+func (p *planner) describeCounts(plan *api.ReleasePlan) {
 	for _, node := range p.replicas(p.Module) {
 		before, after := copies.Count(p.last[node].ResourcesOf(p.Module)), copies.Count(p.Targets[node].state().ResourcesOf(p.Module))
 		for _, name := range distinct(append(sortedKeys(before), sortedKeys(after)...)) {
 			if from, to := before[name], after[name]; from != to && (p.Counts != nil || min(from, to) > 0) {
 				plan.Inputs = distinct(append(plan.Inputs, api.InputChange{Input: api.InputCount, Name: name, From: strconv.Itoa(from), To: strconv.Itoa(to)}))
-				grows[name] = to > from
 			}
 		}
 	}
-	if len(grows) == 0 {
-		return nil
-	}
-	paths, err := inventory.ReadPaths(ctx, q, p.Module)
-	for _, found := range paths.Written {
-		if grows[path.Base(found.Resource)] && !found.Startup {
-			plan.Warnings = append(plan.Warnings, api.PlanWarning{
-				Module: p.Module, Message: fmt.Sprintf("%s has written to %s, which its other copies will not see", found.Resource, found.Path),
-				Remedy: "to share it: mesh volume add " + found.Resource + " " + compose.QuoteGrant(found.Path),
-			})
-		}
-	}
-	return err
 }

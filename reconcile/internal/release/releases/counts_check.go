@@ -46,7 +46,37 @@ func (p *planner) checkImageVolumes(ctx context.Context, q extension.Queryer) (b
 		}
 	}
 	p.warnOfLostCounts(counts, declared)
-	return blocked, nil
+	unshared, err := p.checkWrittenFiles(ctx, q)
+	return append(blocked, unshared...), err
+}
+
+// checkWrittenFiles refuses to add copies of a container that has data outside volumes, which they would not see.
+func (p *planner) checkWrittenFiles(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
+	if p.Counts == nil {
+		return nil, nil
+	}
+	known, err := inventory.ReadPaths(ctx, q, p.Module)
+	if err != nil {
+		return nil, err
+	}
+	found := slices.DeleteFunc(slices.Clone(known.Written), func(file api.WrittenPath) bool {
+		name := path.Base(copies.Original(file.Resource))
+		before := copies.Count(p.last[file.Node].ResourcesOf(p.Module))[name]
+		after := copies.Count(p.Targets[file.Node].state().ResourcesOf(p.Module))[name]
+		return after <= max(before, 1) || file.Startup
+	})
+	if found, err = p.undecidedData(ctx, q, known, found); err != nil {
+		return nil, err
+	}
+	if len(found) == 0 {
+		return nil, nil
+	}
+	target := copies.Original(found[0].Resource) + " " + compose.QuoteGrant(found[0].Path)
+	return []api.Blocked{{
+		Module: p.Module, Reason: compose.CountRefused,
+		Message: fmt.Sprintf("%s has written to %s, which its other copies would not see", found[0].Resource, found[0].Path),
+		Remedy:  "to share it: mesh volume add " + target + "\nif it is not data: mesh volume discard " + target,
+	}}, nil
 }
 
 // warnOfLostCounts notes the counts whose containers a new version has renamed or removed.

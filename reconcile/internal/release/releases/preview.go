@@ -46,9 +46,7 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 	if err := p.describeInputs(ctx, q, &plan); err != nil {
 		return plan, err
 	}
-	if err := p.describeCounts(ctx, q, &plan); err != nil {
-		return plan, err
-	}
+	p.describeCounts(&plan)
 	if err := p.describeChangedVariables(ctx, q, &plan); err != nil {
 		return plan, err
 	}
