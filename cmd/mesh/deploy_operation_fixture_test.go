@@ -41,6 +41,7 @@ func newBuildingMesh(t *testing.T) *buildingMesh {
 	}))
 	m.Transact(func(tx pgx.Tx) error { return extension.PutOperator(t.Context(), tx, "anna", m.file.Token) })
 	m.execSQL(`CREATE OR REPLACE TRIGGER poll_at_once BEFORE UPDATE ON catalogue.repositories FOR EACH ROW EXECUTE FUNCTION catalogue.poll_at_once()`)
+	m.execSQL(`ALTER TABLE catalogue.ref_reads ALTER result SET DEFAULT '{"earlier": {}}'`) // no commit follows another
 	m.Builder("n1", m.build)
 	m.AwaitReader(bus.Builds)
 	m.commit()

@@ -91,7 +91,7 @@ func TestPromotionLastsUntilProductionsRefChangesTheModule(t *testing.T) {
 	m.mustRun(promoteShop)
 	m.wantSettled("two", two, "staging")
 
-	m.mustRun("deploy shop -y --commit " + one)
+	m.mustRun("deploy shop -y --replace --commit " + one)
 	m.wantVersion("shop", "one")
 	m.mustRun(promoteShop)
 	three := m.commitOn("main", "three")

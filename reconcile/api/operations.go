@@ -116,6 +116,8 @@ type Operation struct {
 	Commit   *CommitDeploy  `json:"commit,omitempty"`   // of a deploy-all
 
 	Promotion *Promotion `json:"promotion,omitempty"` // of a deploy with [DeployIn.From]
+	// Newer is set if a deploy has changed nothing, because the module serves this successor of [DeployIn.Commit].
+	Newer string `json:"newer,omitempty"`
 }
 
 // Done reports whether the operation has reached its final state.
@@ -162,6 +164,9 @@ type DeployIn struct {
 	Retry        bool        `json:"retry,omitempty"`        // see [ReleaseIn.Retry]
 	Reason       string      `json:"reason,omitempty"`       // see [ReleaseIn.Reason]
 	Review       bool        `json:"review,omitempty"`       // wait for [OperationConfirm] before releasing
+
+	// Replace deploys Commit even if the module serves a newer commit of the watched ref.
+	Replace bool `json:"replace,omitempty"`
 
 	// From names an environment whose running version is promoted, without a build. Review then applies to [Operation.Promotion].
 	From string `json:"from,omitempty"`

@@ -113,6 +113,7 @@ func Deploy(ctx context.Context, a *cli.App, client *apiclient.Client, options D
 			in.Snapshot, in.Commit = uploaded.Digest, ""
 		}
 	}
+	in.Replace = options.Replace && in.Commit != ""
 	op, err := operations.StartOperation(ctx, client, api.OperationDeploy, in)
 	if cli.IsUnknownField(err, "reapply") {
 		return cli.ControllerTooOldError("--reapply", "or repeat the original command")

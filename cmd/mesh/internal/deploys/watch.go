@@ -58,6 +58,8 @@ func WatchDeploy(ctx context.Context, a *cli.App, client *apiclient.Client, op a
 	switch {
 	case len(w.Releases) > 0:
 		release = w.Releases[0]
+	case op.Newer != "":
+		release.State = api.ReleaseSucceeded
 	case op.State == api.OperationSucceeded && op.Plan != nil:
 		release.State, release.Manifest = api.ReleaseSucceeded, op.Plan.Manifest
 	}
@@ -176,6 +178,10 @@ func reportDeployResult(a *cli.App, op api.Operation, release api.Release) error
 		return errors.Join(a.PrintResult(release, func() {}), failure)
 	case failure != nil:
 		return failure
+	case op.Newer != "":
+		return a.PrintResult(release, func() {
+			fmt.Fprintf(a.Stdout, "%s serves the newer commit %s; nothing was deployed\n", op.Module, api.Commit{Hash: op.Newer}.Label())
+		})
 	case op.Plan == nil && release.ID == 0:
 		return a.PrintResult(release, func() {
 			fmt.Fprintln(a.Stdout, strings.TrimSuffix(op.Name()+": "+string(op.State)+": "+op.Message, ": "))

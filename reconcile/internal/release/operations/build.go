@@ -89,6 +89,12 @@ func (d *deploy) chooseBuilds(ctx context.Context, r *runner, stale bool) error 
 	if d.Commit, err = d.resolveCommit(ctx, r, module); err != nil {
 		return err
 	}
+	if err := d.StepBack.admit(ctx, r, d.Request, module); err != nil {
+		return err
+	}
+	if err := noteUnorderedTags(ctx, r, module); err != nil {
+		return err
+	}
 	otherImages, err := d.movesKeptImage(ctx, r, module.Digest)
 	if err != nil {
 		return err
@@ -279,7 +285,12 @@ func (r *runner) awaitBuilds(ctx context.Context, ids []string) ([]api.Build, er
 }
 
 func (d *deploy) requestBuild(ctx context.Context, r *runner, module string) (api.BuildRequestOut, error) {
-	in, client := api.BuildRequestIn{Modules: []string{module}}, r.once("build "+module)
+	step := "build"
+	if d.Returned != nil {
+		step = "rebuild"
+	}
+	in := api.BuildRequestIn{Modules: []string{module}}
+	client := r.once(step + " " + module)
 	in.UpdateImages = module == r.Module && d.Request.UpdateImages && r.Promotion == nil
 	in.NoCache = module == r.Module && d.NoCache
 	if module == r.Module && d.Commit != "" {
@@ -288,13 +299,13 @@ func (d *deploy) requestBuild(ctx context.Context, r *runner, module string) (ap
 		}
 		// The method requires its permission for the whole mesh, for a choice that resolveCommit has authorised.
 		in.Commit = d.Commit
-		client = r.API.(delegator).As(extension.Caller{Name: r.By, Actions: []string{api.BuildRequest.Action}}, r.idempotencyKey("build"))
+		client = r.API.(delegator).As(extension.Caller{Name: r.By, Actions: []string{api.BuildRequest.Action}}, r.idempotencyKey(step))
 	}
 	if module != r.Module {
 		return api.BuildRequest.Do(ctx, client, in)
 	}
-	step := parent.Operation{Build: &parent.Build{Check: r.requireUnfinished(ctx), Promotion: r.Promotion}}
-	return api.BuildRequest.Do(ctx, step.Client(client), in)
+	own := parent.Operation{Build: &parent.Build{Check: r.requireUnfinished(ctx), Promotion: r.Promotion}}
+	return api.BuildRequest.Do(ctx, own.Client(client), in)
 }
 
 // requireUnfinished returns a check that fails another transaction if the operation has ended.
@@ -335,7 +346,7 @@ func (d *deploy) concludeBuilds(ctx context.Context, c *extension.Context, tx pg
 	if err != nil {
 		return err
 	}
-	if !cancelled && !expired && !setAside && !revoked {
+	if !cancelled && !expired && !setAside && !revoked && op.Newer == "" {
 		manifest := d.Manifest
 		if op.Plan != nil {
 			manifest = cmp.Or(manifest, op.Plan.Manifest)

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -32,6 +33,9 @@ type deploy struct {
 	Manifest string   `json:"manifest,omitempty"` // the build to release, so that a later one cannot take its place
 	Rebuilds string   `json:"rebuilds,omitempty"` // the deployed manifest, if its commit is built again with other variables
 	NoCache  bool     `json:"noCache,omitempty"`  // build the module even if its files are unchanged
+
+	StepBack stepBackGuard            `json:"stepBack,omitzero"`
+	Returned *releases.ReturnedConfig `json:"returned,omitempty"` // see [deploy.rebuildWithReturnedConfig]
 
 	Draft *promotionDraft `json:"draft,omitempty"`
 
@@ -103,6 +107,10 @@ func (d *deploy) advance(ctx context.Context, r *runner) error {
 		first = stage{api.DeployPromote, d.preparePromotion}
 	}
 	err := d.runStages(ctx, r, []stage{first, {api.DeployBuild, d.build}, {api.DeployPlan, d.plan}, {api.DeployRelease, d.release}})
+	if errors.Is(err, errNewerServes) {
+		d.Manifest = "" // it overrules no other deploy
+		return nil
+	}
 	if failure, failed := errors.AsType[*api.Error](err); failed && d.Change != nil {
 		if err := d.Change.keepIfHeldBack(ctx, r, failure); err != nil {
 			return err
@@ -114,6 +122,11 @@ func (d *deploy) advance(ctx context.Context, r *runner) error {
 func (d *deploy) cleanUp(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error {
 	if d.Change != nil {
 		if err := d.Change.conclude(ctx, c, tx, op); err != nil {
+			return err
+		}
+	}
+	if d.Returned != nil && op.State != api.OperationSucceeded && op.State != api.OperationOverruled {
+		if err := d.Returned.Undo(ctx, c, tx, op.Module); err != nil {
 			return err
 		}
 	}
@@ -139,6 +152,10 @@ func (d *deploy) plan(ctx context.Context, r *runner) error {
 	if err := r.waitInQueue(ctx); err != nil {
 		return err
 	}
+	stepBack, err := d.StepBack.check(ctx, r, d.Request)
+	if err != nil {
+		return err
+	}
 	in, err := d.releaseRequest(ctx, r)
 	if err != nil {
 		return err
@@ -156,9 +173,13 @@ func (d *deploy) plan(ctx context.Context, r *runner) error {
 	if err := d.checkNotOverruled(ctx, r.Store, r.operation); err != nil {
 		return err
 	}
+	if err := d.rebuildWithReturnedConfig(ctx, r, plan); err != nil {
+		return err
+	}
 	if err := d.checkVariables(ctx, r, in, plan); err != nil {
 		return err
 	}
+	plan.Warnings = append(plan.Warnings, stepBack...)
 	r.Plan = &plan
 	if d.Delayed, err = plan.CheckStartable(ctx, r.asRequester(), in); err != nil {
 		return err

@@ -11,6 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 const rebuildNote = "building the deployed commit again, for %s"
@@ -55,6 +57,39 @@ func (d *deploy) rebuildWithChange(ctx context.Context, r *runner) error {
 		return r.service.wake(ctx, tx, r.operation)
 	})
 	return cmp.Or(err, errWaiting)
+}
+
+// rebuildWithReturnedConfig returns the deploy to its build step, if it returns to a rolled-back source that was built with the
+// variables of the rollback.
+func (d *deploy) rebuildWithReturnedConfig(ctx context.Context, r *runner, plan api.ReleasePlan) error {
+	builtItself := d.Request.Build == api.NewestBuild && d.Request.From == "" && !pinsBuild(d.Request)
+	if len(plan.ChangedVariables) == 0 || !builtItself || d.Returned != nil {
+		return nil
+	}
+	err := r.commit(ctx, func(tx pgx.Tx) (err error) {
+		if err := inventory.LockAssignments(ctx, tx); err != nil {
+			return err
+		}
+		if d.Returned, err = releases.ReturnConfig(ctx, tx, r.Module, plan.Manifest); err != nil {
+			return err
+		}
+		if d.Returned == nil {
+			return nil
+		}
+		d.Unbuilt = []string{r.Module}
+		d.Manifest = ""
+		r.Builds = nil
+		r.Step = api.DeployBuild
+		r.note("building again with the rolled-back values of %s", strings.Join(plan.ChangedVariables, ", "))
+		return r.service.wake(ctx, tx, r.operation)
+	})
+	if err != nil {
+		return err
+	}
+	if d.Returned != nil {
+		return errWaiting
+	}
+	return nil
 }
 
 // checkVariables refuses the deploy's own build if its variables have changed since it started. It also refuses a rebuild

@@ -42,6 +42,11 @@ func (d *drafter) draftModule(ctx context.Context) error {
 	if err := alignRollbackPins(ctx, d.tx, r.Module, endsRollback); err != nil {
 		return err
 	}
+	if r.Kind == api.ReleaseDeploy && !r.KeepBuild {
+		if err := d.restoreRolledBackInputs(ctx); err != nil {
+			return err
+		}
+	}
 	if err := r.storeCounts(ctx, d.ext, d.tx); err != nil {
 		return err
 	}

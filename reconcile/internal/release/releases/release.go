@@ -46,6 +46,8 @@ type progress struct {
 	Rollback *rollbackRequest `json:"rollback,omitempty"`
 	// ReplacedConfig is the revision of the config that was current before a rollback's request. A failure restores it.
 	ReplacedConfig int `json:"replacedConfig,omitempty"`
+	// Returned is set if the deploy has restored the config of a rolled-back build. A failure undoes that.
+	Returned *ReturnedConfig `json:"returned,omitempty"`
 	// Requested is the manifest that the request was for, if the release must be drafted again when its turn comes.
 	Requested string `json:"requested,omitempty"`
 	// Targets holds the affected nodes. It is nil until the release has been drafted.

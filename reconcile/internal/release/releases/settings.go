@@ -19,13 +19,18 @@ func (r *runner) undoRequest(ctx context.Context) error {
 	if r.Counts != nil && undone {
 		return r.restoreCounts(ctx, r.ext, r.tx)
 	}
-	changedAssignments := r.Kind == api.ReleaseRollback || len(r.Settings) > 0
+	changedAssignments := r.Kind == api.ReleaseRollback || len(r.Settings) > 0 || r.Returned != nil
 	if !changedAssignments || len(r.versions.Before) == 0 || r.committed() {
 		return nil
 	}
 	refused, err := r.attempt(ctx, func(tx pgx.Tx) error {
 		if r.Kind == api.ReleaseRollback {
 			return r.undoRollback(ctx, tx)
+		}
+		if r.Returned != nil {
+			if err := r.Returned.Undo(ctx, r.ext, tx, r.Module); err != nil {
+				return err
+			}
 		}
 		return editAssignments(ctx, tx, r.Module, r.restoreSettings)
 	})
