@@ -65,10 +65,7 @@ func (r *buildRun) startTagLookup(ctx context.Context, reference string) <-chan 
 
 // isUpdatedOnRequest applies an artifact's update policy. hasVolumes means that its image declares a VOLUME.
 func isUpdatedOnRequest(m *schema.Module, artifact string, hasVolumes bool) bool {
-	policy := m.Artifacts[artifact].Update
-	if policy == "" && m.Artifacts[artifact].Kind == schema.KindUpstream && !isImported(m.Artifacts[artifact].Reference) {
-		policy = schema.UpdateOnRequestWithData
-	}
+	policy := cmp.Or(m.Artifacts[artifact].Update, defaultUpdatePolicy(m, artifact))
 	if policy != schema.UpdateOnRequestWithData {
 		return policy == schema.UpdateOnRequest
 	}
@@ -78,8 +75,16 @@ func isUpdatedOnRequest(m *schema.Module, artifact string, hasVolumes bool) bool
 	})
 }
 
-// isImported reports whether an image has no outside registry, so that only an import or an upgrade of Mesh moves its tag.
-func isImported(reference string) bool { return strings.HasPrefix(reference, registry.LocalHost+"/") }
+// defaultUpdatePolicy protects the data of an upstream image that the module runs. Only an import or an upgrade of Mesh moves the tag of
+// an image that has no outside registry.
+func defaultUpdatePolicy(m *schema.Module, artifact string) schema.UpdatePolicy {
+	a := m.Artifacts[artifact]
+	isRun := slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.Artifact == artifact })
+	if a.Kind == schema.KindUpstream && isRun && !strings.HasPrefix(a.Reference, registry.LocalHost+"/") {
+		return schema.UpdateOnRequestWithData
+	}
+	return schema.UpdateAutomatic
+}
 
 // checkToolchainsUpdated fails a build that was asked to update its images, if it would use a toolchain's last copy.
 func (r *buildRun) checkToolchainsUpdated() error {

@@ -31,3 +31,10 @@ func TestUpstreamImageWithDataIsUpdatedOnRequestByDefault(t *testing.T) {
 		})
 	}
 }
+
+func TestUpstreamBaseFollowsItsTagByDefault(t *testing.T) {
+	m := &schema.Module{Artifacts: map[string]schema.Artifact{"base": {Kind: schema.KindUpstream, Reference: "debian:13"}}}
+	if isUpdatedOnRequest(m, "base", true) {
+		t.Error("isUpdatedOnRequest = true for an image that no container runs, want false")
+	}
+}

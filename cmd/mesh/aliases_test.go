@@ -188,10 +188,10 @@ func TestUntilAndToExcludeEachOther(t *testing.T) {
 	scriptedController(t).run("deploy", "shop", "--until", "1h", "--to", "2h").wantExit(exitUsage).wantStderr("pass only one")
 }
 
-func TestOutputFileNamedLikeAFormatWarns(t *testing.T) {
+func TestOutputFileNamedLikeAFormatIsRefused(t *testing.T) {
 	t.Parallel()
 	o := scriptedController(t, respond(api.NodeList, api.NodeListOut{}))
-	o.run("export", "-o", "json").wantStderr("-o names a file")
+	o.run("export", "-o", "json").wantExit(exitUsage).wantStderr("-o names a file", "-o ./json")
 	if got := o.run("node", "ls", "-o", "json").wantExit(exitDone).stderr; got != "" {
 		t.Errorf("stderr with a format = %q, want none", got)
 	}
