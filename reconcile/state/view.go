@@ -95,7 +95,7 @@ func (v *view) requireConfigReader(ctx context.Context, configs []schema.MeshCon
 // compare returns all changes that make the mesh match the document, with the reversals first.
 func (v *view) compare(ctx context.Context, wanted *document) (changeSet, error) {
 	current, file := wanted.part.hideHeld(v.current, wanted.Mesh)
-	d := computeChanges(current, file, newOwnership(v.applied, wanted.origin, file))
+	d := computeChanges(current, file, newOwnership(v.applied, wanted.origin, wanted.Mesh))
 	if err := v.applied.markReversals(v.current, d.summary); err != nil {
 		return d, err
 	}
