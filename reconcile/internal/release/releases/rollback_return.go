@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
@@ -75,9 +76,6 @@ func rollbacksFrom(ctx context.Context, q extension.Queryer, module, manifest st
 	if err != nil {
 		return nil, err
 	}
-	if !slices.ContainsFunc(changes, func(c pastChange) bool { return c.Kind == api.ReleaseRollback }) {
-		return nil, nil
-	}
 	digests := []string{manifest}
 	for _, change := range changes {
 		digests = append(digests, change.Before.pick().Manifest, change.After.pick().Manifest)
@@ -111,6 +109,14 @@ func rollbacksFrom(ctx context.Context, q extension.Queryer, module, manifest st
 // restoreRolledBackInputs restores the config and settings of the build that a deploy returns to. [runner.undoRequest] reverses it.
 func (d *drafter) restoreRolledBackInputs(ctx context.Context) error {
 	r := d.release
+	hasRollback, err := store.Value[bool](ctx, d.tx, "look for rollbacks of module "+r.Module,
+		`SELECT EXISTS (SELECT FROM mesh.releases WHERE module = $1 AND status->>'kind' = $2)`, r.Module, api.ReleaseRollback)
+	if err != nil {
+		return err
+	}
+	if !hasRollback { // the history of a module with many replicas is large
+		return nil
+	}
 	manifest, err := d.targetManifest(ctx)
 	if err != nil {
 		return err
