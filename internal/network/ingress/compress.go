@@ -20,7 +20,7 @@ func (x *exchange) compress(response *http.Response) {
 	varyByEncoding(header)
 	encoding := negotiateEncoding(x.request.Header)
 	isPartial := response.StatusCode == http.StatusPartialContent || x.request.Header["Range"] != nil || header["Content-Range"] != nil
-	if encoding == nil || isPartial || x.request.Method == http.MethodHead {
+	if encoding == nil || isPartial || x.request.Method == http.MethodHead || x.mayProbeSecrets() {
 		return
 	}
 	if response.ContentLength < 0 {
@@ -90,6 +90,16 @@ func varyByEncoding(header http.Header) {
 	if vary := header["Vary"]; !hasToken(vary, "Accept-Encoding") && !hasToken(vary, "*") {
 		header["Vary"] = append(vary, "Accept-Encoding")
 	}
+}
+
+// mayProbeSecrets reports whether another origin may have caused a request for a page that only this visitor gets. That origin could
+// guess a secret in the page from the sizes of compressed responses (BREACH).
+func (x *exchange) mayProbeSecrets() bool {
+	if site := x.request.Header.Get("Sec-Fetch-Site"); site == "same-origin" || site == "none" {
+		return false
+	}
+	_, _, hasLogin := x.request.BasicAuth()
+	return hasLogin || x.private || x.request.Header["Cookie"] != nil
 }
 
 // negotiateEncoding returns the encoding that the client prefers, or nil. "*" is ignored, since few who send it know zstd.

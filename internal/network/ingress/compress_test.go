@@ -73,6 +73,27 @@ func servePage(w http.ResponseWriter, r *http.Request) {
 
 func neverAStream(c *Config) { c.timeouts.stream = time.Minute }
 
+func TestCompressionSkipsRequestsOfOtherSitesWithCredentials(t *testing.T) {
+	eachPath(t, func(t *testing.T, front, back *node) {
+		back.deploy(servePage)
+		transport := front.rawClient(false)
+		for name, c := range map[string]struct{ site, header, value, want string }{
+			"own page":           {"same-origin", "Cookie", "session=1", "gzip"},
+			"typed address":      {"none", "Cookie", "session=1", "gzip"},
+			"another site":       {"cross-site", "Cookie", "session=1", ""},
+			"sibling host name":  {"same-site", "Cookie", "session=1", ""},
+			"older browser":      {"", "Cookie", "session=1", ""},
+			"basic login":        {"cross-site", "Authorization", "Basic YTpi", ""},
+			"token of an API":    {"", "Authorization", "Bearer token", "gzip"},
+			"without credential": {"cross-site", "Accept", "text/html", "gzip"},
+		} {
+			response := fetch(transport, http.MethodGet, "/", "Accept-Encoding", "gzip", "Sec-Fetch-Site", c.site, c.header, c.value)
+			expect(t, name+": Content-Encoding", response.Header.Get("Content-Encoding"), c.want)
+			expect(t, name+": the body is the page", string(must(io.ReadAll(decoded(t, response)))) == page, true)
+		}
+	})
+}
+
 func TestCompressionChoosesResponsesAndEncodings(t *testing.T) {
 	const both, varies = "gzip, deflate, br, zstd", "Accept-Encoding"
 	with := func(name, value string) string { return "/?" + url.Values{name: {value}}.Encode() }
