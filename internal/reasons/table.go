@@ -164,7 +164,8 @@ var HeldBack = Group{
 		{"CapabilityMissing", "the node does not report a required capability", "mesh node show NODE"},
 		{"HostNameTaken", "another module has the host name of a route",
 			"use another host name, push all nodes of an owner that drops it, free it with mesh stop OWNER && mesh domain rm OWNER HOST, or mesh route share HOST MODULE MODULE"},
-		{"RouteInvalid", "a route is invalid once its settings are expanded", "correct the route in module.json, or the setting that it uses"},
+		{"RouteInvalid", "a route is invalid once its settings are expanded, or would lack the protection that its pages have",
+			"correct the route in module.json or the setting that it uses, or run mesh route protect MODULE"},
 		{"ClaimHeld", "another module on the node holds the same claim or published port", "mesh unassign the other module, or publish another port"},
 		{
 			"DeviceUnavailable", "the devices that the module claims are missing, held by others or beyond its tenant's quota",

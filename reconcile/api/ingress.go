@@ -10,9 +10,10 @@ var (
 	RouteShare = Call[SharedHost, None]{"routes", "share", "mesh:routes:share", Mutation}
 	// RouteProtect sets or changes the password or conditions that routes require. Forward authentication needs the permission for both modules.
 	RouteProtect = Call[RouteProtectIn, RoutePasswordOut]{"routes", "protect", "mesh:routes:protect", Mutation}
-	// RouteUnprotect removes a password. Routes require it until their next deploy.
+	// RouteUnprotect removes a password, or else stops an environment from inheriting production's. Routes require it until their next deploy.
 	RouteUnprotect = Call[RouteSelector, RoutePasswordOut]{"routes", "unprotect", "mesh:routes:protect", Mutation}
-	// RouteRemoveConditions removes an address list or a forward authentication. Routes require it until their next deploy.
+	// RouteRemoveConditions removes an address list or a forward authentication, or else stops an environment from inheriting
+	// production's. Routes require it until their next deploy.
 	RouteRemoveConditions = Call[RouteConditionsRef, RoutePasswordOut]{"routes", "remove-conditions", "mesh:routes:protect", Mutation}
 	// RouteExpose serves a service of the control plane through the ingress. It requires an administrator.
 	RouteExpose = Call[RouteExposeIn, Exposure]{"routes", "expose", "mesh:routes:share", Mutation}
@@ -101,7 +102,7 @@ type RouteSelector struct {
 	Target   string `json:"target"`             // a module; with previews, a repository's URL or one of its modules
 	Previews bool   `json:"previews,omitempty"` // select all routes of the repository's present and future previews
 	Host     string `json:"host,omitempty"`     // select only the routes of this host name, and their copies for added names
-	Path     string `json:"path,omitempty"`     // select only the route with this path, and those below it
+	Path     string `json:"path,omitempty"`     // select only this path, and those below it
 }
 
 // RouteProtectIn makes routes require HTTP basic authentication, conditions, or both. It leaves the other kinds as they are.

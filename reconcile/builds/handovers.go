@@ -20,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// recordHandovers holds a module back if its first manifest from a repository would inherit data or leave it behind.
+// recordHandovers holds a module back if its first manifest from a repository would inherit data, or leave data or protection behind.
 // The caller must not have recorded the manifest yet. Without the catalogue, a name cannot change its repository.
 func recordHandovers(ctx context.Context, tx pgx.Tx, next schema.Manifest, builtBefore bool) error {
 	if ready, err := hasTable(ctx, tx, sourcesTable); err != nil || !ready {
@@ -120,7 +120,8 @@ func recordRename(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, previous st
 		return err
 	}
 	_, left := compareDataPaths(old.Document, next)
-	if data = append(left, data...); len(data)+len(storedProvisions(mesh, previous)) == 0 {
+	data = append(left, data...)
+	if len(data)+len(storedProvisions(mesh, previous))+len(mesh.Protections.Deployed[previous]) == 0 {
 		return nil
 	}
 	return inventory.RecordHandover(ctx, tx, compose.Handover{Module: next.Module, Previous: previous, Repository: next.Source.Repository, Data: data})

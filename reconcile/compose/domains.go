@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -65,21 +66,26 @@ func (e referenceExpander) primaryHost(container string) (string, *api.Blocked) 
 	return e.routeHost(id, route)
 }
 
-// nameRoutes sets the host names, passwords and conditions of a container's expanded routes, and repeats the routes for each name that an
-// operator has added. A name that redirects gets one route.
+// nameRoutes sets the host names, passwords and conditions of a container's expanded routes.
 func (e referenceExpander) nameRoutes(declared schema.Resource, routes []schema.Route) []schema.Route {
-	for i := range routes {
-		routes[i].Host, _ = e.routeHost(declared.ID, declared.Routes[i]) // expanding the route has reported any problem
-		routes[i].PasswordID = e.input.Mesh.protectionIDs(e.module, routes[i], "")
+	return e.protectRoutes(declared.ID, e.addHostNames(declared, routes))
+}
+
+// addHostNames sets the host names of a container's routes, and repeats the routes for each name that an operator has added. A name
+// that redirects gets one route.
+func (e referenceExpander) addHostNames(declared schema.Resource, routes []schema.Route) (named []protection.Route) {
+	for i, route := range routes {
+		route.Host, _ = e.routeHost(declared.ID, declared.Routes[i]) // expanding the route has reported any problem
+		named = append(named, protection.Route{Route: route, Container: declared.ID})
 	}
-	own := slices.Clip(routes)
+	own := slices.Clip(named)
 	for _, added := range e.input.Mesh.Domains[e.module] {
-		if added.Default || slices.ContainsFunc(own, func(r schema.Route) bool { return r.Host == added.Host }) {
+		if added.Default || slices.ContainsFunc(own, func(r protection.Route) bool { return r.Host == added.Host }) {
 			continue
 		}
 		if added.Redirect != "" {
 			if container, _ := e.primaryRoute(added.Container); container == declared.ID {
-				routes = append(routes, schema.Route{Host: added.Host, Redirect: added.Redirect})
+				named = append(named, protection.Route{Route: schema.Route{Host: added.Host, Redirect: added.Redirect}, Container: declared.ID})
 			}
 			continue
 		}
@@ -87,12 +93,12 @@ func (e referenceExpander) nameRoutes(declared schema.Resource, routes []schema.
 		for _, route := range own {
 			if route.Host == primary {
 				route.Host = added.Host
-				route.PasswordID = e.input.Mesh.protectionIDs(e.module, route, primary)
-				routes = append(routes, route)
+				route.CopyOf = primary
+				named = append(named, route)
 			}
 		}
 	}
-	return routes
+	return named
 }
 
 // routeField returns the value of ${route.host} or ${route.url}.

@@ -1,7 +1,9 @@
 package compose
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
@@ -30,9 +32,79 @@ func (m Mesh) protections() protection.Set {
 	return set
 }
 
-// protectionIDs returns the value of [schema.Route.PasswordID]. Its arguments are those of [Mesh.PasswordID].
-func (m Mesh) protectionIDs(module string, route schema.Route, copiedHost string) string {
-	return m.protections().IDs(protection.SubjectOf(module, m.Environments), route, copiedHost).String()
+// ProtectedModule returns an assignment's version as package protection sees it. It omits the routes whose references cannot be
+// expanded yet.
+func ProtectedModule(mesh Mesh, a Assignment) protection.Module {
+	return newComposer(Input{Mesh: mesh.Indexed(), Node: a.Node}).protectedModule(a)
+}
+
+func (c *composer) protectedModule(a Assignment) protection.Module {
+	manifest, _ := c.input.Mesh.Manifest(a)
+	settings, _ := resolveSettings(manifest.Document.Settings, a.Settings)
+	e := referenceExpander{composer: c, module: a.Module, document: manifest.Document, settings: settings, given: a.Settings}
+	return e.withRoutes(e.routesExcept(""))
+}
+
+// protectRoutes returns a container's named routes with what they require, and with one for each protected path below them.
+func (e referenceExpander) protectRoutes(container string, named []protection.Route) (routes []schema.Route) {
+	if set := e.input.Mesh.protections(); len(set.Entries) > 0 && len(named) > 0 {
+		named = set.Protect(e.withRoutes(append(named, e.routesExcept(container)...)))
+	}
+	for _, r := range named {
+		if r.Container == container {
+			routes = append(routes, r.Route)
+		}
+	}
+	return routes
+}
+
+// routesExcept returns the named routes of the module's other containers. Only their host names and paths are expanded.
+func (e referenceExpander) routesExcept(container string) (all []protection.Route) {
+	for _, declared := range e.document.Resources {
+		if declared.ID == container {
+			continue
+		}
+		routes := slices.Clone(declared.Routes)
+		var blocked *api.Blocked
+		for i, route := range routes {
+			_, hostProblem := e.routeHost(declared.ID, route)
+			path, pathProblem := e.expandReferences(route.Path)
+			routes[i].Path = path
+			blocked = cmp.Or(blocked, hostProblem, pathProblem)
+		}
+		if blocked == nil {
+			all = append(all, e.addHostNames(declared, routes)...)
+		}
+	}
+	return all
+}
+
+func (e referenceExpander) withRoutes(routes []protection.Route) protection.Module {
+	mesh := e.input.Mesh
+	module := protection.Module{Subject: protection.SubjectOf(e.module, mesh.Environments), Routes: routes}
+	hosts := map[string]bool{}
+	for _, r := range routes {
+		hosts[r.Host] = true
+		hosts[strings.TrimPrefix(r.Host, module.Environment+".")] = true
+	}
+	for host := range hosts {
+		for _, claim := range mesh.HostNames[host].Claims {
+			module.Claims = append(module.Claims, protection.Claim(claim))
+		}
+	}
+	for _, h := range mesh.Handovers[e.module] {
+		module.Replaces = append(module.Replaces, h.Previous)
+	}
+	for _, old := range mesh.Protections.Served {
+		if hasSameDirectory(mesh.Manifests[old.Module].Document.Source, e.document.Source) {
+			module.Replaces = append(module.Replaces, old.Module)
+		}
+	}
+	return module
+}
+
+func hasSameDirectory(a, b schema.Source) bool {
+	return a.Repository != "" && a.Repository == b.Repository && a.Path == b.Path && a.Environment == b.Environment
 }
 
 func hasPassword(r schema.Resource) bool {
@@ -43,9 +115,20 @@ func hasResponseTimeout(r schema.Resource) bool {
 	return slices.ContainsFunc(r.Routes, func(route schema.Route) bool { return route.ResponseTimeout != 0 })
 }
 
-// checkProtections holds a module back if it lacks a route that a password or condition names.
+// checkProtections holds a module back unless its routes can be protected as the entries specify. A stopped module serves nothing.
 func (c *composer) checkProtections(module string, resources []schema.Resource) []api.Blocked {
-	blocked := c.input.Mesh.protections().Check(module, resources)
+	mesh := c.input.Mesh
+	set := mesh.protections()
+	if len(set.Entries) == 0 || slices.Contains(mesh.Stopped, module) {
+		return nil
+	}
+	assignment := Assignment{Module: module}
+	for _, a := range mesh.index.assigned[c.input.Node] {
+		if a.Module == module {
+			assignment = a
+		}
+	}
+	blocked := set.Check(c.protectedModule(assignment), resources)
 	for i := range blocked {
 		blocked[i].Reason = RouteInvalid
 	}

@@ -28,6 +28,7 @@ func TestPasswordSelectsRoutes(t *testing.T) {
 	for selector, want := range map[api.RouteSelector]string{
 		{Target: "a"}:                                     "a.test/ a.test/admin b.test/admin/x b.test/administer alias.test/ alias.test/admin",
 		{Target: "a", Path: "/admin"}:                     "a.test/admin b.test/admin/x alias.test/admin",
+		{Target: "a", Path: "/reports"}:                   "a.test/reports alias.test/reports",
 		{Target: "a", Host: "a.test"}:                     "a.test/ a.test/admin alias.test/ alias.test/admin",
 		{Target: "a", Host: "alias.test", Path: "/admin"}: "alias.test/admin",
 		{Target: "b"}:                                     "",
@@ -69,8 +70,8 @@ func TestOlderHostGetsNoConditionOrResponseTimeout(t *testing.T) {
 
 func TestPasswordThatCannotBeEnforcedHoldsModuleBack(t *testing.T) {
 	t.Parallel()
-	blocked := mustCompose(t, protectedInput(api.RouteSelector{Target: "a", Host: "b.test", Path: "/admin"})).Blocked
-	if blockedReasons(blocked) != "a:RouteInvalid" || !strings.HasSuffix(blocked[0].Remedy, "mesh route unprotect a --host b.test --path /admin") {
+	blocked := mustCompose(t, protectedInput(api.RouteSelector{Target: "a", Host: "b.test", Path: "/reports"})).Blocked
+	if blockedReasons(blocked) != "a:RouteInvalid" || !strings.HasSuffix(blocked[0].Remedy, "mesh route unprotect a --host b.test --path /reports") {
 		t.Errorf("blocked without the named route = %+v, want RouteInvalid and the command", blocked)
 	}
 

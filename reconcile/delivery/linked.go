@@ -125,13 +125,13 @@ func (in pushInputs) holdsBack(module string, nodes []string, retry bool) (bool,
 	return false, nil
 }
 
-// holdReplacedModules holds back the removal of each module whose successor is held back to protect its data, or has failed.
+// holdReplacedModules holds back the removal of each module whose successor is held back to protect its data or routes, or has failed.
 func (s pushScope) holdReplacedModules(ctx context.Context, q inventory.Queryer, retry bool) error {
 	successors, err := store.Value[[]string](ctx, q, "list the new modules that are held back", `
-SELECT ARRAY(SELECT b->>'module' FROM mesh.node_state, jsonb_array_elements(blocked) b WHERE blocked <> '[]' AND b->>'reason' = $1
+SELECT ARRAY(SELECT b->>'module' FROM mesh.node_state, jsonb_array_elements(blocked) b WHERE blocked <> '[]' AND b->>'reason' = ANY($1)
   UNION SELECT module FROM mesh.rejected_versions r JOIN mesh.node_state s USING (node)
   WHERE NOT $2 AND s.pushed > 0 AND NOT EXISTS (SELECT FROM mesh.replicas WHERE (node, module) = (r.node, r.module)))`,
-		compose.DataElsewhere, retry)
+		[]string{compose.DataElsewhere, compose.RouteInvalid}, retry)
 	if err != nil {
 		return err
 	}

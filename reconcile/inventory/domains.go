@@ -74,6 +74,9 @@ func domainMethods() []extension.Method {
 			return listDomainsAfter(ctx, c, err)
 		}),
 		extension.Handle(api.DomainRemove, onModule, func(ctx context.Context, c *mc, in api.Domain) (api.Domains, error) {
+			if err := checkCanRemoveDomain(ctx, c.Tx, in); err != nil {
+				return api.Domains{}, err
+			}
 			return listDomainsAfter(ctx, c, RemoveDomain(ctx, c.Context, c.Tx, in))
 		}),
 	}
@@ -181,6 +184,18 @@ func checkCanRedirect(ctx context.Context, q Queryer, in api.Domain) error {
 		delete(targets, host)
 	}
 	return nil
+}
+
+// checkCanRemoveDomain refuses an added name that a password or condition names. That of a default name moves to its successor.
+func checkCanRemoveDomain(ctx context.Context, q Queryer, in api.Domain) error {
+	mesh, err := MeshOf(ctx, q, "")
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(mesh.Domains[in.Module], func(d api.Domain) bool { return d.Host == in.Host && !d.Default }) {
+		return nil
+	}
+	return mesh.Protections.CheckHostRemoval(in.Module, in.Host)
 }
 
 // hostOfURL returns a URL's host name in its stored form, or "" if the URL is invalid.

@@ -83,7 +83,8 @@ func ForgetPasswords(ctx context.Context, tx pgx.Tx, module string) error {
 	if _, err := tx.Exec(ctx, `UPDATE mesh.route_passwords SET removed = true WHERE target = $1 AND NOT previews`, module); err != nil {
 		return fmt.Errorf("remove the passwords of %s: %w", module, err)
 	}
-	if _, err := tx.Exec(ctx, `DELETE FROM mesh.last_protections WHERE module = $1`, module); err != nil {
+	if _, err := tx.Exec(ctx, `
+WITH routes AS (DELETE FROM mesh.protected_routes WHERE module = $1) DELETE FROM mesh.last_protections WHERE module = $1`, module); err != nil {
 		return fmt.Errorf("forget the deployed passwords and conditions of %s: %w", module, err)
 	}
 	return routeconditions.ForgetModule(ctx, tx, module)
@@ -109,6 +110,12 @@ func DeleteUnusedPasswords(ctx context.Context, tx pgx.Tx) ([]string, error) {
 		return nil, fmt.Errorf("list the deployed passwords and conditions: %w", err)
 	}
 	if err := routeconditions.Prune(ctx, tx, deployed); err != nil {
+		return nil, err
+	}
+	err := store.Exec(ctx, tx, "delete the dropped routes whose protection is gone", `
+DELETE FROM mesh.protected_routes WHERE NOT string_to_array(route->>'password-id', '+') && ARRAY(
+  SELECT id FROM mesh.route_passwords UNION ALL SELECT id FROM mesh.route_conditions)`)
+	if err != nil {
 		return nil, err
 	}
 	return store.Rows(ctx, tx, pgx.RowTo[string], "delete unused passwords",

@@ -24,17 +24,19 @@ const protectionsSQL = `
 WITH used AS (` + deployedProtectionsSQL + `),
 deployed AS (SELECT DISTINCT module, id FROM used WHERE state <> 'dropped'),
 entry AS (
-  SELECT id, previews, target, host, path, removed, NULL::jsonb AS auth FROM mesh.operator_passwords
-  UNION ALL SELECT id, previews, target, host, path, removed,
+  SELECT id, previews, target, host, path, removed, false AS opens, NULL::jsonb AS auth FROM mesh.operator_passwords
+  UNION ALL SELECT id, previews, target, host, path, removed, kind LIKE 'open-%',
     CASE WHEN NOT removed OR id IN (SELECT id FROM used WHERE state = 'current') THEN spec->'auth' END FROM mesh.route_conditions)
 SELECT jsonb_build_object(
   'Entries', (SELECT jsonb_agg(
-      jsonb_build_object('ID', id, 'previews', previews, 'target', target, 'host', host, 'path', path, 'Removed', removed, 'Auth', auth)
+      jsonb_build_object('ID', id, 'previews', previews, 'target', target, 'host', host, 'path', path, 'Removed', removed, 'Opens', opens, 'Auth', auth)
       ORDER BY previews, target, length(path) DESC, path, host DESC, removed, id)
     FROM entry WHERE NOT removed OR id IN (SELECT id FROM deployed)),
+  'Served', (SELECT jsonb_agg(route || jsonb_build_object('Module', module, 'Container', container) ORDER BY length(path) DESC, path, host)
+    FROM mesh.protected_routes),
   'Deployed', (SELECT jsonb_object_agg(module, ids) FROM (SELECT module, jsonb_agg(id ORDER BY id) AS ids FROM deployed GROUP BY module) m))`
 
-// recordProtections stores the IDs that each module's routes have in a push.
+// recordProtections stores the IDs that each module's routes have in a push, and the routes that have any.
 func recordProtections(ctx context.Context, tx pgx.Tx, routes []declaredRoute) error {
 	if len(routes) == 0 {
 		return nil
@@ -47,9 +49,19 @@ func recordProtections(ctx context.Context, tx pgx.Tx, routes []declaredRoute) e
 	}
 	return work.QueueExec(ctx, tx, "store the passwords and conditions of the pushed routes", `
 WITH pushed AS (SELECT key AS module, ARRAY(SELECT jsonb_array_elements_text(value)) AS ids FROM jsonb_each($1)),
-changed AS (UPDATE mesh.last_protections l SET ids = p.ids FROM pushed p WHERE l.module = p.module AND l.ids <> p.ids)
+changed AS (UPDATE mesh.last_protections l SET ids = p.ids FROM pushed p WHERE l.module = p.module AND l.ids <> p.ids),
+served AS (
+  SELECT r->>'Host' AS host, r->>'Path' AS path, r->>'Module' AS module, r->>'Container' AS container, r->'Route' AS route,
+    r->'Route' ? 'password-id' AS protected FROM jsonb_array_elements($2) r),
+opened AS (DELETE FROM mesh.protected_routes p USING served s WHERE (p.host, p.path) = (s.host, s.path) AND NOT s.protected),
+stored AS (
+  INSERT INTO mesh.protected_routes
+  SELECT DISTINCT ON (host, path) * FROM (
+    SELECT host, path, module, container, route FROM served WHERE protected
+    EXCEPT SELECT host, path, module, container, route FROM mesh.protected_routes) fresh ORDER BY host, path
+  ON CONFLICT (host, path) DO UPDATE SET module = excluded.module, container = excluded.container, route = excluded.route)
 INSERT INTO mesh.last_protections SELECT module, ids FROM pushed
-WHERE ids <> '{}' AND module NOT IN (SELECT module FROM mesh.last_protections) ON CONFLICT DO NOTHING`, byModule)
+WHERE ids <> '{}' AND module NOT IN (SELECT module FROM mesh.last_protections) ON CONFLICT DO NOTHING`, byModule, routes)
 }
 
 // guardHost is the host name of a module's guard. An older controller prints it as the cause.
@@ -62,7 +74,8 @@ const guardHost = "conditions-need-a-newer-controller.mesh.invalid"
 func (port) GuardConditions(ctx context.Context, tx pgx.Tx) (ids []string, _ error) {
 	return store.Value[[]string](ctx, tx, "guard the conditions of routes against older controllers", `
 WITH guarded AS (
-  SELECT DISTINCT previews, target, CASE WHEN previews THEN '' ELSE $1 END AS host, '' AS path FROM mesh.route_conditions WHERE unused_since IS NULL),
+  SELECT DISTINCT previews, target, CASE WHEN previews THEN '' ELSE $1 END AS host, '' AS path FROM mesh.route_conditions
+  WHERE unused_since IS NULL AND kind IN ('from', 'auth')),
 released AS (
   UPDATE mesh.route_passwords SET username = ltrim(username, ':'), removed = removed OR username LIKE '::%'
   WHERE username LIKE ':%' AND (previews, target, host, path) NOT IN (SELECT previews, target, host, path FROM guarded)),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -13,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
+	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
 	"github.com/mesh-control/mesh/reconcile/work"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -27,7 +29,8 @@ WITH declared (module, host, path, route) AS (
 
 type declaredRoute struct {
 	compose.RouteClaim
-	Route schema.Route
+	Container string
+	Route     schema.Route
 }
 
 // RecordRoutes stores the routes of a declaration that is being pushed, which gives their host names to their modules.
@@ -46,7 +49,8 @@ func RecordRoutesOfPartners(ctx context.Context, tx pgx.Tx, pushed schema.Declar
 		for _, route := range resource.Routes {
 			claim := compose.RouteClaim{Module: schema.ModuleOf(resource.ID), Host: route.Host, Path: route.Prefix()}
 			if !seen[claim] { // the copies of a container have the same routes
-				routes, seen[claim] = append(routes, declaredRoute{claim, route}), true
+				routes = append(routes, declaredRoute{claim, path.Base(copies.First(resource)), route})
+				seen[claim] = true
 			}
 		}
 	}

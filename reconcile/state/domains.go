@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -44,10 +45,29 @@ func (s *snapshot) readDomains(ctx context.Context, tx pgx.Tx) error {
 
 func (d *changeSet) diffDomains(current snapshot, wanted schema.Mesh) {
 	domains.diff(d, current.domains, wanted.Domains)
+	for _, domain := range current.domains {
+		if wanted.Domains != nil && !slices.Contains(wanted.Domains, domain) {
+			d.managed.records = append(d.managed.records, checkRemovedDomain(domain))
+		}
+	}
 	if before := cmp.Or(current.defaultDomain, "localhost"); wanted.DefaultDomain != "" && wanted.DefaultDomain != before {
 		d.addChangeToSummary(api.StateUpdate, "ingress", "default-domain", before+" → "+wanted.DefaultDomain)
 		d.puts = append(d.puts, func(ctx context.Context, c *extension.MethodContext) error {
 			return inventory.SetDefaultDomain(ctx, c.Context, c.Tx, wanted.DefaultDomain)
 		})
+	}
+}
+
+// checkRemovedDomain refuses an apply that has removed a domain, but not its passwords and conditions. It must follow all writes.
+func checkRemovedDomain(domain schema.MeshDomain) writeStep {
+	return func(ctx context.Context, w *writer) error {
+		mesh, err := inventory.MeshOf(ctx, w.Tx, "")
+		if err != nil {
+			return err
+		}
+		if mesh.HostNames[domain.Host].Owner == domain.Module {
+			return nil
+		}
+		return mesh.Protections.CheckHostRemoval(domain.Module, domain.Host)
 	}
 }

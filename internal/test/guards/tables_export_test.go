@@ -65,7 +65,7 @@ var omittedTables = map[string]string{
 		catalogue.snapshot_parts catalogue.snapshot_versions catalogue.generated_files catalogue.release_tags manifests
 		manifest_documents upstreams toolchain_images broken_modules`,
 	"derived from the rest": `atoms allocations bookings module_tenants node_state declarations replicas authz_projection
-		group_members routes retained_routes route_handovers last_protections admissions unneeded job_schedules`,
+		group_members routes retained_routes route_handovers last_protections protected_routes admissions unneeded job_schedules`,
 	"observations": `catalogue.instances catalogue.hooks node_capacity node_image_cache capacity_usage
 		usage_published gpu_faults webhook_problems failing_checks fleet_drift started_controllers
 		usage_history module_history module_history_progress disk_levels ingresses failing_modules

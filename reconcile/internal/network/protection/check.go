@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -17,37 +18,129 @@ var (
 	ErrAmbiguousSignInRoute = errors.New("has routes to several containers or ports")
 )
 
-// Check returns why a version of a module must be held back, without the reason code. Otherwise renaming a route would open it,
-// or close those that depend on it. resources have expanded routes.
-func (s Set) Check(module string, resources []schema.Resource) (blocked []api.Blocked) {
-	for _, e := range s.Entries {
-		applies := !e.Removed || s.keeps(module, e)
-		if applies && !e.Previews && e.Target == module && e.Host+e.Path != "" && !hasNamedRoute(resources, e.RouteSelector) {
-			blocked = append(blocked, api.Blocked{
-				Module: module, Remedy: "add that route to module.json, or run: " + e.RemoveCommand(),
-				Message: fmt.Sprintf("%s%s has a %s, but is not the host or path of a route with a port", e.Host, e.Path, kindNames[e.Kind()]),
-			})
-		}
+// The errors of [Module.CheckSelector].
+var (
+	ErrNoRoute      = errors.New("no route with a port serves it")
+	ErrNotSeparable = errors.New("its route strips the path, or another module routes it")
+)
+
+// Check returns why a version of a module must be held back, without the reason code. resources are the composed ones. A release that
+// keeps the deployed entries, such as a rollback, is not held back for them: [Set.Protect] closes the routes that are in doubt.
+func (s Set) Check(m Module, resources []schema.Resource) []api.Blocked {
+	blocked := s.checkSignInUsers(m.Module, resources)
+	if s.KeepsDeployed {
+		return blocked
 	}
-	for _, user := range s.SignInUsers(module) {
-		if err := CheckSignInRoute(*user.Auth, resources); err != nil {
+	applied := s.apply(m)
+	return slices.Concat(s.checkSelectors(m, applied), checkPassed(m, applied), blocked)
+}
+
+// checkSelectors reports the module's entries that do not protect what they name.
+func (s Set) checkSelectors(m Module, applied []protectedRoute) (blocked []api.Blocked) {
+	for _, e := range s.Entries {
+		if e.Removed || e.Previews || e.Target != m.Module {
+			continue
+		}
+		err := m.CheckSelector(e.RouteSelector)
+		isApplied := func(r protectedRoute) bool { return r.rules[e.Kind()].ID == e.ID }
+		if err == nil || (errors.Is(err, ErrNoRoute) && slices.ContainsFunc(applied, isApplied)) {
+			continue
+		}
+		blocked = append(blocked, api.Blocked{
+			Module: m.Module, Message: fmt.Sprintf("%s%s has a %s, but %v", e.Host, e.Path, kindNames[e.Kind()], err),
+			Remedy: "add that route to module.json, or run: " + e.RemoveCommand(),
+		})
+	}
+	return blocked
+}
+
+// checkPassed reports the routes that are protected only by the entries of a module whose place they take.
+func checkPassed(m Module, applied []protectedRoute) (blocked []api.Blocked) {
+	reported := map[string]bool{}
+	for _, r := range applied {
+		for kind, rule := range r.rules {
+			if !rule.isPassed || reported[rule.ID] {
+				continue
+			}
+			reported[rule.ID] = true
+			command := "mesh route protect " + m.Module
+			if rule.path != "/" {
+				command += " --path " + rule.path
+			}
 			blocked = append(blocked, api.Blocked{
-				Module: module, Message: fmt.Sprintf("%v, which checks the visitors of %s", err, Describe(user.RouteSelector)),
-				Remedy: "correct the routes in module.json, choose another with mesh route protect --auth, or run: " + user.RemoveCommand(),
+				Module:  m.Module,
+				Message: fmt.Sprintf("it would serve %s%s without the %s of %s", r.Host, r.Prefix(), kindNames[kind], Describe(rule.RouteSelector)),
+				Remedy:  command + rule.protectFlags() + "; or, to open it: " + rule.RemoveCommand(),
 			})
 		}
 	}
 	return blocked
 }
 
-func hasNamedRoute(resources []schema.Resource, s api.RouteSelector) bool {
-	return anyRoute(resources, func(r schema.Route) bool {
-		return r.Port != 0 && (s.Host == "" || s.Host == r.Host) && (s.Path == "" || s.Path == r.Prefix())
-	})
+// protectFlags returns the flags of mesh route protect that set an entry of the same kind.
+func (e Entry) protectFlags() string {
+	switch {
+	case e.Kind() == From:
+		return " --from ADDRESSES"
+	case e.Auth != nil:
+		return " --auth " + e.Auth.Module + e.Auth.Path
+	}
+	return ""
 }
 
-func routesPath(route schema.Route, path string) bool {
-	return strings.HasPrefix(path+"/", strings.TrimSuffix(route.Prefix(), "/")+"/")
+// CheckSelector returns an error unless the module's routes can be protected exactly as one of its selectors specifies.
+func (m Module) CheckSelector(s api.RouteSelector) error {
+	if s.Host+s.Path == "" {
+		return nil
+	}
+	err := ErrNoRoute
+	for _, r := range m.Routes {
+		switch {
+		case r.Port == 0 || !r.hasHost(s.Host):
+		case covers(s.Path, r.Prefix()):
+			err = nil
+		case !m.serves(r, s.Path):
+		case m.canSeparate(r, s.Path):
+			err = nil
+		default:
+			return ErrNotSeparable
+		}
+	}
+	return err
+}
+
+// CheckHostRemoval refuses the removal of a host name that one of the module's stored entries names. Removing the entry with it would
+// leave the name open if it returned, as it does in a restore.
+func (s Set) CheckHostRemoval(module, host string) error {
+	var commands []string
+	for _, e := range s.Entries {
+		if !e.Removed && !e.Previews && e.Target == module && e.Host == host {
+			commands = append(commands, e.RemoveCommand())
+		}
+	}
+	if len(commands) == 0 {
+		return nil
+	}
+	return &api.Error{
+		Code: api.CodeConflict, Message: host + " of " + module + " has a password or condition of its own",
+		Remedy: "remove that first: " + strings.Join(commands, " && "),
+	}
+}
+
+// checkSignInUsers reports the entries that could not ask a sign-in module. Without a route, the ingress answers 503, so that does not
+// stop a rollback.
+func (s Set) checkSignInUsers(module string, resources []schema.Resource) (blocked []api.Blocked) {
+	for _, user := range s.SignInUsers(module) {
+		err := CheckSignInRoute(*user.Auth, resources)
+		if err == nil || (s.KeepsDeployed && errors.Is(err, ErrNoSignInRoute)) {
+			continue
+		}
+		blocked = append(blocked, api.Blocked{
+			Module: module, Message: fmt.Sprintf("%v, which checks the visitors of %s", err, Describe(user.RouteSelector)),
+			Remedy: "correct the routes in module.json, choose another with mesh route protect --auth, or run: " + user.RemoveCommand(),
+		})
+	}
+	return blocked
 }
 
 func anyRoute(resources []schema.Resource, match func(schema.Route) bool) bool {
@@ -66,10 +159,24 @@ func HasCondition(resources []schema.Resource) bool {
 func (s Set) SignInUsers(module string) (users []Entry) {
 	for _, e := range s.Entries {
 		if e.Auth != nil && e.Auth.Module == module {
+			e.keptBy = s.findKeeper(e)
 			users = append(users, e)
 		}
 	}
 	return users
+}
+
+// findKeeper returns a module that has inherited a removed entry which its own module no longer has, or "".
+func (s Set) findKeeper(e Entry) string {
+	if !e.Removed || e.Previews || s.isDeployed(e.Target, e) {
+		return ""
+	}
+	for _, module := range slices.Sorted(maps.Keys(s.Deployed)) {
+		if s.isDeployed(module, e) && strings.HasPrefix(module, e.Target+"-") {
+			return module
+		}
+	}
+	return ""
 }
 
 // CheckSignInRoute returns an error unless the sign-in module's resources route the path of auth to exactly one port. Asking any
@@ -83,7 +190,7 @@ func CheckSignInRoute(auth api.RouteAuth, resources []schema.Resource) error {
 	byHost := map[string]destination{}
 	for _, resource := range resources {
 		for _, route := range resource.Routes {
-			matches := (auth.Host == "" || auth.Host == route.Host) && routesPath(route, path)
+			matches := (auth.Host == "" || auth.Host == route.Host) && covers(route.Prefix(), path)
 			if longest, found := byHost[route.Host]; matches && (!found || len(route.Prefix()) > len(longest.route.Prefix())) {
 				byHost[route.Host] = destination{resource.ID, route}
 			}

@@ -2,10 +2,12 @@
 //
 // Operators store entries, and a deploy or push gives them to routes. Every other release, such as a rollback, a restore or a heal,
 // keeps the entries that are deployed. A removal or a looser list thus reaches a route only through a plan that shows it.
+//
+// A route also gets entries that do not name it, so that a change of names opens no page: those of its module in production, those
+// whose host name or path has moved, and those of a module whose place it takes.
 package protection
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -19,6 +21,9 @@ type Entry struct {
 	ID      string
 	Auth    *api.RouteAuth // of a forward authentication that is stored, or that a route has now
 	Removed bool           // it has been removed or replaced, but is still deployed
+	Opens   bool           // it requires nothing, and stops the selected modules from inheriting its kind from production
+
+	keptBy string // the module that still has a removed entry of another; see [Set.SignInUsers]
 }
 
 // Kind returns the entry's kind.
@@ -30,22 +35,53 @@ type Set struct {
 	Entries []Entry
 	// Deployed holds, by module, the IDs that its routes have, or last had.
 	Deployed map[string][]string
+	// Served holds the protected routes as they were last pushed, longest path first. It includes those that have been dropped since.
+	Served []ServedRoute
 	// KeepsDeployed prefers a module's deployed entries to those that are only stored.
 	KeepsDeployed bool
 }
 
+// Route is an expanded route of a module's container.
+type Route struct {
+	schema.Route
+	Container string
+	CopyOf    string // if the route is a copy for an added name, the host name of the original
+}
+
+// ServedRoute is a protected route that has been pushed.
+type ServedRoute struct {
+	Route
+	Module string
+}
+
 // Subject is a module, as selectors see it.
 type Subject struct {
-	Module    string
-	PreviewOf string // the repository's URL, if the module belongs to a preview
+	Module      string
+	PreviewOf   string // the repository's URL, if the module belongs to a preview
+	Environment string // the name of its environment or preview, if any
 }
 
 // SubjectOf returns the subject for a module. environments has those of all modules that belong to one.
 func SubjectOf(module string, environments map[string]api.Environment) Subject {
-	if environment := environments[module]; environment.Preview {
-		return Subject{module, environment.URL}
+	environment := environments[module]
+	subject := Subject{Module: module, Environment: environment.Name}
+	if environment.Preview {
+		subject.PreviewOf = environment.URL
 	}
-	return Subject{Module: module}
+	return subject
+}
+
+// Inherits reports whether an entry is one of the module's counterpart in production.
+func (m Subject) Inherits(e Entry) bool {
+	return !e.Previews && !e.Opens && e.Target == m.production()
+}
+
+// production returns the module's name outside its environment, or "" if it belongs to none.
+func (m Subject) production() string {
+	if m.Environment == "" {
+		return ""
+	}
+	return strings.TrimSuffix(m.Module, "-"+m.Environment)
 }
 
 // IsSelectedBy reports whether a selector names the module.
@@ -60,56 +96,33 @@ func (m Subject) IsSelectedBy(s api.RouteSelector) bool {
 // host name of the original. A redirect is never covered, because it shows nothing of the application.
 func Selects(s api.RouteSelector, m Subject, route schema.Route, copiedHost string) bool {
 	coversHost := s.Host == "" || s.Host == route.Host || s.Host == copiedHost
-	return route.Port != 0 && m.IsSelectedBy(s) && coversHost && strings.HasPrefix(route.Prefix()+"/", s.Path+"/")
+	return route.Port != 0 && m.IsSelectedBy(s) && coversHost && covers(s.Path, route.Prefix())
 }
 
-// IDs returns the most specific entry of each kind for a route; see [Selects].
-func (s Set) IDs(m Subject, route schema.Route, copiedHost string) IDs {
-	var stored, kept IDs
-	for _, e := range slices.Backward(s.Entries) {
-		if !Selects(e.RouteSelector, m, route, copiedHost) {
-			continue
-		}
-		if !e.Removed {
-			stored[e.Kind()] = e.ID
-		}
-		if s.keeps(m.Module, e) {
-			kept[e.Kind()] = e.ID
-		}
-	}
-	for kind := range kept {
-		kept[kind] = cmp.Or(kept[kind], stored[kind])
-	}
-	return kept
+// covers reports whether path is prefix, or below it.
+func covers(prefix, path string) bool {
+	return strings.HasPrefix(path+"/", strings.TrimSuffix(prefix, "/")+"/")
+}
+
+func (s Set) isDeployed(module string, e Entry) bool {
+	return slices.Contains(s.Deployed[module], e.ID)
 }
 
 func (s Set) keeps(module string, e Entry) bool {
-	return s.KeepsDeployed && slices.Contains(s.Deployed[module], e.ID)
+	return s.KeepsDeployed && s.isDeployed(module, e)
 }
 
-// Next returns the IDs that the next deploy gives to a deployed route.
-func (s Set) Next(m Subject, route schema.Route) IDs {
-	deployed := ParseIDs(route.PasswordID)
-	var copiedHost string // a deployed route does not name its original, but an entry that it got from there does
-	for _, e := range s.Entries {
-		if deployed[e.Kind()] == e.ID && e.Host != "" && e.Host != route.Host {
-			copiedHost = e.Host
-		}
-	}
-	return s.IDs(m, route, copiedHost)
-}
-
-// ForBackup returns the IDs of the entries with which a restore must recreate a module: those that are deployed, and the stored ones
-// that replace none of them.
+// ForBackup returns the IDs of the entries with which a restore must recreate a module: those that are deployed, even if they are
+// another module's, and its stored ones that replace none of them.
 func (s Set) ForBackup(module string) (ids []string) {
 	var deployed, stored []Entry
 	for _, e := range s.Entries {
 		switch {
-		case e.Previews || e.Target != module:
-		case slices.Contains(s.Deployed[module], e.ID):
+		case e.Previews || e.Opens:
+		case s.isDeployed(module, e):
 			deployed = append(deployed, e)
 			ids = append(ids, e.ID)
-		default:
+		case e.Target == module:
 			stored = append(stored, e)
 		}
 	}
@@ -144,6 +157,8 @@ var (
 // RemoveCommand returns the command that gets rid of the entry.
 func (e Entry) RemoveCommand() string {
 	switch {
+	case e.keptBy != "":
+		return "mesh route unprotect " + e.keptBy + kindFlags[e.Kind()] + " --deploy"
 	case e.Removed && e.Previews:
 		return "mesh deploy MODULE --keep-build, for each preview"
 	case e.Removed:

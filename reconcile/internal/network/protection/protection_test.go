@@ -26,7 +26,7 @@ func pendingSet() Set {
 	}
 }
 
-func TestIDsChoosesTheMostSpecificOfEachKind(t *testing.T) {
+func TestProtectChoosesTheMostSpecificOfEachKind(t *testing.T) {
 	for name, c := range map[string]struct {
 		subject    Subject
 		keeps      bool
@@ -34,7 +34,7 @@ func TestIDsChoosesTheMostSpecificOfEachKind(t *testing.T) {
 	}{
 		"deploy":                  {Subject{Module: "shop"}, false, "/", "from-loose"},
 		"deploy of a path":        {Subject{Module: "shop"}, false, "/admin/x", "from-admin+auth-new"},
-		"list beside a password":  {Subject{"shop", "https://git.test/shop"}, false, "/admin", "id-previews+from-admin+auth-new"},
+		"list beside a password":  {Subject{Module: "shop", PreviewOf: "https://git.test/shop"}, false, "/admin", "id-previews+from-admin+auth-new"},
 		"rollback":                {Subject{Module: "shop"}, true, "/", "id-old+from-strict"},
 		"rollback of a path":      {Subject{Module: "shop"}, true, "/admin", "id-old+from-strict+auth-new"},
 		"rollback of another one": {Subject{Module: "blog"}, true, "/", ""},
@@ -42,7 +42,8 @@ func TestIDsChoosesTheMostSpecificOfEachKind(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			set := pendingSet()
 			set.KeepsDeployed = c.keeps
-			if got := set.IDs(c.subject, schema.Route{Host: "shop.test", Path: c.path, Port: 80}, "").String(); got != c.want {
+			module := Module{Subject: c.subject, Routes: []Route{{Host: "shop.test", Path: c.path, Port: 80}}}
+			if got := set.Protect(module)[0].PasswordID; got != c.want {
 				t.Errorf("IDs = %q, want %q", got, c.want)
 			}
 		})
@@ -62,17 +63,9 @@ func TestForBackupOmitsWhatWouldLoosenARoute(t *testing.T) {
 	if got, want := pendingSet().ForBackup("shop"), []string{"from-strict", "id-old", "auth-new"}; !slices.Equal(got, want) {
 		t.Errorf("IDs = %q, want %q", got, want)
 	}
-}
-
-func TestRollbackToAVersionWithoutAProtectedRouteIsHeldBack(t *testing.T) {
-	set := Set{Entries: []Entry{entry("from-a", "/admin", true)}, Deployed: map[string][]string{"shop": {"from-a"}}}
-	resources := []schema.Resource{{Routes: []schema.Route{{Host: "shop.test", Port: 80}}}}
-	if blocked := set.Check("shop", resources); len(blocked) != 0 {
-		t.Errorf("obstacles to a deploy = %+v, want none", blocked)
-	}
-	set.KeepsDeployed = true
-	if blocked := set.Check("shop", resources); len(blocked) != 1 {
-		t.Errorf("obstacles to a rollback = %+v, want the missing route", blocked)
+	set := Set{Entries: []Entry{entry("id-a", "", false)}, Deployed: map[string][]string{"shop-staging": {"id-a"}}}
+	if got := set.ForBackup("shop-staging"); !slices.Equal(got, []string{"id-a"}) {
+		t.Errorf("IDs of an environment = %q, want the inherited one", got)
 	}
 }
 

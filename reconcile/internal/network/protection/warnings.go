@@ -6,18 +6,17 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// PlanWarnings warns about the routes that a push may open to more visitors, and about ways around the protected routes that it changes.
-// before is nil for a node's first push.
+// PlanWarnings warns about the routes that a push may open to more visitors or closes, and about ways around the protected routes that it
+// changes. before is nil for a node's first push.
 func PlanWarnings(before, after *schema.Declaration) []api.PlanWarning {
 	var previous []schema.Resource
 	if before != nil {
 		previous = before.Resources
 	}
-	warnings := Loosenings(previous, after.Resources)
+	warnings := slices.Concat(Loosenings(previous, after.Resources), closings(previous, after.Resources))
 	for _, r := range after.Resources {
 		bypass := DescribeBypass(r, func(route schema.Route) bool { return route.PasswordID != "" })
 		isUnchanged := func(old schema.Resource) bool {
@@ -28,49 +27,6 @@ func PlanWarnings(before, after *schema.Declaration) []api.PlanWarning {
 		}
 	}
 	return warnings
-}
-
-// Loosenings describes the protected routes whose requests would reach their module without a password or condition, or with another.
-func Loosenings(before, after []schema.Resource) (warnings []api.PlanWarning) {
-	for _, r := range before {
-		for _, route := range r.Routes {
-			if route.PasswordID == "" || copies.First(r) != r.ID {
-				continue
-			}
-			module := schema.ModuleOf(r.ID)
-			for _, message := range describeLoosening(route, findSuccessor(route, module, after)) {
-				warnings = append(warnings, api.PlanWarning{Module: module, Message: message})
-			}
-		}
-	}
-	return warnings
-}
-
-// findSuccessor returns the module's route that gets the requests of an earlier one, or the zero route.
-func findSuccessor(old schema.Route, module string, resources []schema.Resource) (found schema.Route) {
-	for _, r := range resources {
-		for _, route := range r.Routes {
-			matches := route.Host == old.Host && schema.ModuleOf(r.ID) == module && routesPath(route, old.Prefix())
-			if matches && (found.Host == "" || len(route.Prefix()) > len(found.Prefix())) {
-				found = route
-			}
-		}
-	}
-	return found
-}
-
-func describeLoosening(old, next schema.Route) (messages []string) {
-	name, before := old.Host+old.Prefix(), ParseIDs(old.PasswordID)
-	for kind, id := range ParseIDs(next.PasswordID) {
-		switch {
-		case before[kind] == "" || before[kind] == id || next.Port == 0:
-		case id == "":
-			messages = append(messages, fmt.Sprintf("%s loses its %s, so more visitors can reach it", name, kindNames[kind]))
-		default:
-			messages = append(messages, fmt.Sprintf("%s gets another %s, which may admit other visitors", name, kindNames[kind]))
-		}
-	}
-	return messages
 }
 
 // BypassRemedy goes with the result of [DescribeBypass].

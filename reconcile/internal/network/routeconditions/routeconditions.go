@@ -1,5 +1,5 @@
-// Package routeconditions stores the address lists and forward authentications of routes. Its callers validate them, and schedule
-// new declarations.
+// Package routeconditions stores the address lists and forward authentications of routes, and the kinds of protection that an
+// environment does not inherit. Its callers validate them, and schedule new declarations.
 package routeconditions
 
 import (
@@ -35,7 +35,7 @@ const (
 func List(ctx context.Context, q extension.Queryer) (all []api.RouteCondition, _ error) {
 	return store.Value[[]api.RouteCondition](ctx, q, "list the conditions of routes", `
 SELECT jsonb_agg(spec || jsonb_build_object('id', id, 'previews', previews, 'target', target, 'host', host, 'path', path, 'removed', removed)
-  ORDER BY previews, target, host, path, kind DESC, removed, id) FROM mesh.route_conditions`)
+  ORDER BY previews, target, host, path, kind DESC, removed, id) FROM mesh.route_conditions WHERE kind IN ('from', 'auth')`)
 }
 
 // Put stores each of the conditions in place of the one of its kind with the same selector, and returns their IDs.
@@ -68,6 +68,14 @@ ON CONFLICT (id) DO UPDATE SET target = $3, removed = false, unused_since = NULL
 		ids = append(ids, id)
 	}
 	return ids, nil
+}
+
+// Open stops the selected environment or previews from inheriting a kind of protection; see [protection.Entry.Opens].
+func Open(ctx context.Context, tx pgx.Tx, routes api.RouteSelector, kind protection.Kind) error {
+	prefix := [...]string{protection.Password: "password-", protection.From: protection.FromPrefix, protection.Auth: protection.AuthPrefix}[kind]
+	return store.Exec(ctx, tx, "open the routes of "+routes.Target, `
+INSERT INTO mesh.route_conditions (id, previews, target, host, path, kind, spec) VALUES ($1 || gen_random_uuid(), $2, $3, '', '', $4, '{}')
+ON CONFLICT DO NOTHING`, prefix, routes.Previews, routes.Target, "open-"+strings.TrimSuffix(prefix, "-"))
 }
 
 // Remove removes the condition of a kind that has exactly this selector, and returns its ID, or "" if there is none.

@@ -154,8 +154,9 @@ func removeConditions(ctx context.Context, c *extension.MethodContext, in api.Ro
 	var ids []string
 	for _, kind := range []struct {
 		isChosen    bool
+		kind        protection.Kind
 		name, title string
-	}{{in.From, routeconditions.From, "list of allowed addresses"}, {in.Auth, routeconditions.Auth, "sign-in"}} {
+	}{{in.From, protection.From, routeconditions.From, "list of allowed addresses"}, {in.Auth, protection.Auth, routeconditions.Auth, "sign-in"}} {
 		if !kind.isChosen {
 			continue
 		}
@@ -163,12 +164,16 @@ func removeConditions(ctx context.Context, c *extension.MethodContext, in api.Ro
 		if err != nil {
 			return out, err
 		}
+		removed := []string{id}
 		if id == "" {
-			return out, &api.Error{Code: api.CodeNotFound, Message: "no " + kind.title + " was set for exactly that target, host and path", Remedy: "mesh route ls"}
+			notSet := &api.Error{Code: api.CodeNotFound, Message: "no " + kind.title + " was set for exactly that target, host and path", Remedy: "mesh route ls"}
+			if removed, err = openCopies(ctx, c, out.RouteSelector, kind.kind, notSet); err != nil {
+				return out, err
+			}
 		}
-		ids = append(ids, id)
+		ids = append(ids, removed...)
 	}
-	if out.Pending, err = modulesRequiring(ctx, c.Tx, ids...); err != nil {
+	if out.Pending, err = modulesLosing(ctx, c.Tx, ids); err != nil {
 		return out, err
 	}
 	return out, inventory.InvalidateRouted(ctx, c.Context, c.Tx)
@@ -209,9 +214,6 @@ func warnAboutProtection(ctx context.Context, q extension.Queryer, mesh compose.
 	if err != nil {
 		return nil, err
 	}
-	if s.lacksHost(selectedModule(in.RouteSelector), in.Host) {
-		warnings = append(warnings, in.Target+" does not serve "+in.Host+", and is held back until it has such a route; mesh route ls lists its names")
-	}
 	if in.Conditions == nil || in.Conditions.Auth == nil {
 		return warnings, nil
 	}
@@ -219,17 +221,6 @@ func warnAboutProtection(ctx context.Context, q extension.Queryer, mesh compose.
 		warnings = append(warnings, problem+", so the protected routes answer 503 once this is deployed")
 	}
 	return warnings, nil
-}
-
-// lacksHost reports whether a module has deployed routes, but none with a host name.
-func (s *meshState) lacksHost(module, host string) bool {
-	var hosts []string
-	for _, r := range s.routes {
-		if r.Module == module {
-			hosts = append(hosts, r.Host)
-		}
-	}
-	return module != "" && host != "" && hosts != nil && !slices.Contains(hosts, host)
 }
 
 // signInProblem returns why the ingress cannot ask a sign-in module, or "".

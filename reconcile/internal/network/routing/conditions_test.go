@@ -270,7 +270,7 @@ func TestPlanWarnsOfAPublishedPort(t *testing.T) {
 	}
 }
 
-func TestProtectionWarnsOfAnUnknownHostAndAMissingSignInModule(t *testing.T) {
+func TestProtectionRefusesAnUnknownHostAndWarnsOfAMissingSignInModule(t *testing.T) {
 	m := newMesh(t)
 	m.build("shop", shopHost, "")
 	m.build("login", loginHost, "")
@@ -283,8 +283,19 @@ func TestProtectionWarnsOfAnUnknownHostAndAMissingSignInModule(t *testing.T) {
 	if got := m.restrict(api.RouteSelector{Target: "shop", Host: shopHost}, loopback).Warnings; len(got) > 0 {
 		t.Errorf("warnings for a served host = %q, want none", got)
 	}
-	mistyped := m.restrict(api.RouteSelector{Target: "shop", Host: "shpo.example.test"}, loopback)
-	if got, want := fmt.Sprint(mistyped.Warnings), "shop does not serve shpo.example.test"; !strings.Contains(got, want) {
-		t.Errorf("warnings for a mistyped host = %s, want %q", got, want)
-	}
+	_, err := api.RouteProtect.Do(t.Context(), m, api.RouteProtectIn{Target: "shop", Host: "shpo.example.test", Conditions: &loopback})
+	wantError(t, err, "cannot protect shpo.example.test of shop")
+}
+
+func TestIngressesGuardAPathWithoutARouteOfItsOwn(t *testing.T) {
+	m := newMesh(t)
+	m.build("shop", shopHost, "")
+	m.deploy("ingress", "n2", "n3")
+	m.deploy("shop", "n1")
+	m.restrict(api.RouteSelector{Target: "shop", Path: "/admin"}, elsewhere)
+	m.deploy("shop")
+	m.awaitResponse(shopHost+"/admin/", "403")
+	m.awaitResponse(shopHost+"//ADMIN", "403")
+	m.awaitResponse(shopHost, "200")
+	m.wantPending()
 }

@@ -57,9 +57,8 @@ func (s *meshState) addProtections(ctx context.Context, c *extension.MethodConte
 			out.Conditions = append(out.Conditions, condition)
 		}
 	}
-	out.Pending, err = modulesWithRoute(ctx, c.Tx, func(module string, r schema.Route) bool {
-		return c.Scope.Module(module) && mesh.Protections.Next(protection.SubjectOf(module, mesh.Environments), r) != protection.ParseIDs(r.PasswordID)
-	})
+	pending, err := modulesAwaiting(ctx, c.Tx, mesh, func(schema.Route) bool { return true })
+	out.Pending = slices.DeleteFunc(pending, func(module string) bool { return !c.Scope.Module(module) })
 	return err
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -54,14 +53,14 @@ func protectRoutes(ctx context.Context, c *extension.MethodContext, in api.Route
 	if err != nil {
 		return out, err
 	}
-	out.Pending, err = modulesWithRoute(ctx, c.Tx, func(module string, r schema.Route) bool {
-		next := mesh.Protections.Next(protection.SubjectOf(module, mesh.Environments), r)
-		return slices.ContainsFunc(ids, func(id string) bool { return next[protection.KindOf(id)] == id && !requires(r, id) })
-	})
+	in.RouteSelector = out.RouteSelector
+	if err := checkSelector(ctx, c.Tx, mesh, in.RouteSelector); err != nil {
+		return out, err
+	}
+	out.Pending, err = modulesAwaiting(ctx, c.Tx, mesh, func(next schema.Route) bool { return requiresAny(next, ids) })
 	if err != nil {
 		return out, err
 	}
-	in.RouteSelector = out.RouteSelector
 	if out.Warnings, err = warnAboutProtection(ctx, c.Tx, mesh, in); err != nil {
 		return out, err
 	}
@@ -81,25 +80,19 @@ func putPassword(ctx context.Context, c *extension.MethodContext, in api.RoutePr
 }
 
 func unprotectRoutes(ctx context.Context, c *extension.MethodContext, in api.RouteSelector) (out api.RoutePasswordOut, err error) {
-	if out.RoutePassword, err = inventory.UnprotectRoutes(ctx, c.Context, c.Tx, in); err != nil {
+	out.RoutePassword, err = inventory.UnprotectRoutes(ctx, c.Context, c.Tx, in)
+	ids := []string{out.ID}
+	if api.HasCode(err, api.CodeNotFound) {
+		ids, err = openCopies(ctx, c, out.RouteSelector, protection.Password, err)
+	}
+	if err != nil {
 		return out, err
 	}
 	if err := guardConditions(ctx, c.Context, c.Tx, hashWriter(ctx, c.Context, c.Tx)); err != nil {
 		return out, err
 	}
-	out.Pending, err = modulesRequiring(ctx, c.Tx, out.ID)
+	out.Pending, err = modulesLosing(ctx, c.Tx, ids)
 	return out, err
-}
-
-func requires(r schema.Route, id string) bool {
-	return protection.ParseIDs(r.PasswordID)[protection.KindOf(id)] == id
-}
-
-// modulesRequiring returns the sorted modules that are deployed with one of the passwords or conditions.
-func modulesRequiring(ctx context.Context, q extension.Queryer, ids ...string) ([]string, error) {
-	return modulesWithRoute(ctx, q, func(_ string, r schema.Route) bool {
-		return slices.ContainsFunc(ids, func(id string) bool { return requires(r, id) })
-	})
 }
 
 // checkLogin returns why browsers could not send a login, or "". It quotes nothing.
@@ -114,23 +107,6 @@ func checkLogin(user, password string) string {
 		return fmt.Sprintf("the password must be one line of at least %d characters and at most %d bytes", minPasswordLength, maxLoginLength)
 	}
 	return ""
-}
-
-// modulesWithRoute returns the sorted modules that have a matching route on some node.
-func modulesWithRoute(ctx context.Context, q extension.Queryer, match func(module string, r schema.Route) bool) ([]string, error) {
-	rows, err := q.Query(ctx, `SELECT DISTINCT module, route FROM mesh.routes WHERE removed_in IS NULL AND NOT stopped ORDER BY module`)
-	if err != nil {
-		return nil, fmt.Errorf("list the deployed routes: %w", err)
-	}
-	modules, module, route := []string{}, "", schema.Route{}
-	_, err = pgx.ForEachRow(rows, []any{&module, &route}, func() error {
-		if match(module, route) {
-			modules = append(modules, module)
-		}
-		route = schema.Route{}
-		return nil
-	})
-	return slices.Compact(modules), err
 }
 
 // prune deletes the passwords, conditions and certificates that no route needs.

@@ -23,12 +23,12 @@ func storedPassword(id string) extension.Secret {
 }
 
 // ExportProtections adds the passwords and conditions of a module's routes to its record in a backup. The passwords include the guard
-// of [inventory.GuardConditions], in case an older controller restores it.
+// of [inventory.GuardConditions], in case an older controller restores it. The entries that the module has inherited become its own.
 func ExportProtections(ctx context.Context, store *secrets.Secrets, q extension.Queryer, set protection.Set, record *moduleversion.Record) error {
 	ids := set.ForBackup(record.Module)
 	err := q.QueryRow(ctx, `
-SELECT jsonb_agg(jsonb_build_object('id', id, 'target', target, 'host', host, 'path', path, 'user', username, 'salt', salt))
-FROM mesh.route_passwords WHERE target = $1 AND NOT previews AND (id = ANY($2) OR username = '::')`, record.Module, ids).Scan(&record.Passwords)
+SELECT jsonb_agg(jsonb_build_object('id', id, 'target', $1::text, 'host', host, 'path', path, 'user', username, 'salt', salt))
+FROM mesh.route_passwords WHERE NOT previews AND (id = ANY($2) OR (target = $1 AND username = '::'))`, record.Module, ids).Scan(&record.Passwords)
 	if err != nil {
 		return fmt.Errorf("list the passwords of %s: %w", record.Module, err)
 	}
@@ -42,6 +42,9 @@ FROM mesh.route_passwords WHERE target = $1 AND NOT previews AND (id = ANY($2) O
 		return err
 	}
 	record.Conditions = slices.DeleteFunc(conditions, func(c api.RouteCondition) bool { return !slices.Contains(ids, c.ID) })
+	for i := range record.Conditions {
+		record.Conditions[i].Target = record.Module
+	}
 	return nil
 }
 

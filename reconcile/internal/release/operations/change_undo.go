@@ -43,7 +43,7 @@ func readInputs(ctx context.Context, q extension.Queryer, module string) (module
 	}
 	inputs.Conditions = map[string]bool{}
 	for _, e := range mesh.Protections.Entries {
-		if e.Target == module && !e.Previews && !e.Removed && e.Kind() != protection.Password {
+		if e.Target == module && !e.Previews && !e.Removed && (e.Opens || e.Kind() != protection.Password) {
 			inputs.Conditions[e.ID] = true
 		}
 	}

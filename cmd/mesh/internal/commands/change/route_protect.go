@@ -23,7 +23,7 @@ func (o *protectOptions) addFlags(command *cobra.Command) {
 	flags := command.Flags()
 	flags.BoolVar(&o.Previews, "previews", false, "select all previews of the module's repository instead; MODULE can also be its URL")
 	flags.StringVar(&o.Host, "host", "", "select only the routes of this host name")
-	flags.StringVar(&o.Path, "path", "", "select only the route with this path, and those below it")
+	flags.StringVar(&o.Path, "path", "", "select only this path, and those below it")
 	flags.BoolVar(&o.deploy, "deploy", false, "release the change now, with the build that is already deployed")
 }
 
@@ -43,7 +43,7 @@ func routeProtectCommand(a *cli.App) *cobra.Command {
 		Short: "Set a password, allowed addresses or a sign-in for a module's routes",
 		Long: "Require a password, an allowed address or a sign-in for the routes of a module or of all previews. A request\n" +
 			"must meet all that its route has. Of each kind, the entry with the longest --path applies, then one with --host,\n" +
-			"and a module's own before that of its previews.\n\n" +
+			"and a module's own before that of its previews. An environment or preview gets production's if it has none.\n\n" +
 			"With --from or --auth, a password is set only if you also pass --user or --password-file.\n" +
 			"Routes get a change with their next deploy. Only replacing a password needs none.",
 		Example: "  mesh route protect shop --user team --deploy < password\n" +
@@ -103,8 +103,9 @@ func routeUnprotectCommand(a *cli.App) *cobra.Command {
 		Use:   "unprotect MODULE",
 		Short: "Remove the password, or a condition, that was set for the same routes",
 		Long: "Remove the password that was set with the same --previews, --host and --path. With --from or --auth, remove\n" +
-			"that condition instead. Routes require it until their next deploy, also after a rollback or a restore.",
-		Example: "  mesh route unprotect shop --path /admin --deploy\n  mesh route unprotect wiki --from --auth",
+			"that condition instead. Routes require it until their next deploy, also after a rollback or a restore.\n\n" +
+			"An environment or the previews that have none of their own stop inheriting production's.",
+		Example: "  mesh route unprotect shop --path /admin --deploy\n  mesh route unprotect wiki --from --auth\n  mesh route unprotect wiki-staging --deploy",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := options.parse(args); err != nil {

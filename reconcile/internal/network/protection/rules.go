@@ -1,0 +1,131 @@
+package protection
+
+import (
+	"cmp"
+	"slices"
+)
+
+// ruleFinder finds the entries that concern the routes of one module.
+type ruleFinder struct {
+	set     Set
+	module  Module
+	entries []Entry // its own, those of its previews, and those of production
+}
+
+func newRuleFinder(s Set, m Module) ruleFinder {
+	var own, inherited []Entry
+	var opened [len(IDs{})]bool
+	for _, e := range s.Entries {
+		switch {
+		case m.Inherits(e):
+			inherited = append(inherited, e)
+		case !m.IsSelectedBy(e.RouteSelector):
+		case e.Opens:
+			opened[e.Kind()] = true
+		case !e.Removed || s.keeps(m.Module, e):
+			own = append(own, e)
+		}
+	}
+	// Opening, renaming or removing production does not open an environment, which keeps the removed entries that it has.
+	inherited = slices.DeleteFunc(inherited, func(e Entry) bool {
+		isGone := e.Removed && !s.isDeployed(m.Module, e) && !s.isDeployed(e.Target, e)
+		return isGone || (opened[e.Kind()] && !s.keeps(m.Module, e))
+	})
+	return ruleFinder{set: s, module: m, entries: append(own, inherited...)}
+}
+
+// find returns the rules for a route in the order of precedence. Those whose entries name it come first, because another may be looser.
+func (f ruleFinder) find(r Route) []rule {
+	var named, inferred []rule
+	for _, e := range f.entries {
+		namesHost := r.hasHost(f.hostOf(e))
+		switch {
+		case namesHost && (!e.Removed || f.set.keeps(f.module.Module, e)):
+			named = append(named, rule{Entry: e, path: e.Path})
+		case namesHost || f.followsHost(e, r):
+			inferred = append(inferred, rule{Entry: e, path: e.Path})
+		}
+		if e.Path != "" && f.followsPath(e, r) {
+			inferred = append(inferred, rule{Entry: e, path: r.Prefix()})
+		}
+	}
+	return slices.Concat(named, inferred, f.findPassed(r))
+}
+
+// hostOf returns the host name that an entry selects in the module's environment.
+func (f ruleFinder) hostOf(e Entry) string {
+	if e.Host != "" && f.module.Inherits(e) {
+		return f.module.Environment + "." + e.Host
+	}
+	return e.Host
+}
+
+// followsHost reports whether an entry for another host name applies to a route. If the version lacks that name, the entry applies to
+// the names that are new, and stays with them.
+func (f ruleFinder) followsHost(e Entry, r Route) bool {
+	hadEntry := func(old ServedRoute) bool {
+		return old.Module == f.module.Module && r.hasHost(old.Host) && old.requires(e)
+	}
+	if slices.ContainsFunc(f.set.Served, hadEntry) {
+		return true
+	}
+	isNew := !f.module.claimsHost(f.module.Module, cmp.Or(r.CopyOf, r.Host))
+	return !f.module.routesHost(f.hostOf(e)) && (isNew || f.module.Inherits(e))
+}
+
+// followsPath reports whether an entry for another path applies to a route. If that path no longer leads to its container, the entry
+// applies to the container's new routes, and stays with them.
+func (f ruleFinder) followsPath(e Entry, r Route) bool {
+	m := f.module
+	return slices.ContainsFunc(f.set.Served, func(old ServedRoute) bool {
+		if (old.Module != m.Module && old.Module != m.production()) || !old.requires(e) {
+			return false
+		}
+		if old.Host == r.Host && old.Prefix() == r.Prefix() {
+			return true
+		}
+		stillServes := func(other Route) bool {
+			hasSamePaths := !old.StripPath || other.Prefix() == old.Prefix()
+			return m.serves(other, old.Prefix()) && old.ledTo(other) && hasSamePaths
+		}
+		return m.isNew(r) && old.ledTo(r) && !slices.ContainsFunc(m.Routes, stillServes)
+	})
+}
+
+// ledTo reports whether the route had the same container and port as r. Those that an older controller pushed name no container.
+func (old ServedRoute) ledTo(r Route) bool {
+	return old.Port == r.Port && cmp.Or(old.Container, r.Container) == r.Container
+}
+
+// findPassed returns the rules of the other modules' routes whose place a route takes.
+func (f ruleFinder) findPassed(r Route) (rules []rule) {
+	m := f.module
+	for _, old := range f.set.Served {
+		if !f.succeeds(r, old) {
+			continue
+		}
+		for _, e := range f.set.Entries {
+			isForeign := !m.IsSelectedBy(e.RouteSelector) && !m.Inherits(e)
+			if isForeign && old.requires(e) && (!e.Removed || f.set.keeps(m.Module, e)) {
+				rules = append(rules, rule{Entry: e, path: old.Prefix(), isPassed: true})
+			}
+		}
+	}
+	return rules
+}
+
+// succeeds reports whether a route may serve the pages of an earlier one.
+func (f ruleFinder) succeeds(r Route, old ServedRoute) bool {
+	m := f.module
+	switch {
+	case old.Module == m.Module:
+		return r.hasHost(old.Host)
+	case slices.Contains(m.Replaces, old.Module):
+		return m.isNew(r) && (r.hasHost(old.Host) || !m.routesHost(old.Host))
+	case r.hasHost(old.Host):
+		return m.isNew(r) && !slices.Contains(m.Claims, Claim{old.Module, old.Host, old.Prefix()})
+	case m.Environment != "" && r.hasHost(m.Environment+"."+old.Host): // its branch has renamed the module
+		return m.isNew(r) && !m.claimsHost(m.production(), old.Host)
+	}
+	return false
+}
