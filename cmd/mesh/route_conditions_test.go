@@ -11,8 +11,6 @@ func newMeshWithSignIn(t *testing.T) *mesh {
 	m := newMeshWithShop(t)
 	m.Hold(builtResult("login", "1", func(m *schema.Manifest) {
 		m.Resources[0].Routes = []schema.Route{{Host: "login.example.test", Path: "/oauth2", Port: 4180}}
-	}), builtResult("shop", "2", func(m *schema.Manifest) {
-		m.Resources[0].Routes = []schema.Route{{Host: "shop.example.test", Port: 80}}
 	}))
 	return m
 }

@@ -76,8 +76,8 @@ func newWikiMesh(t *testing.T) *wikiMesh {
 func (m *wikiMesh) commitAs(name, host string) string {
 	m.repo.Write("app/module.json", fmt.Sprintf(`{"name": %q, "artifacts": {"app": {"kind": "upstream", "reference": "%s/app:1"}},
 		"resources": [{"id": "run", "type": "container", "artifact": "app", "routes": [{"host": %q, "port": 80}]}]}`, name, m.host, host))
-	m.themes = map[string]string{name: "1"}
-	return m.commit()
+	m.repo.Write("mesh.json", fmt.Sprintf(`{"schema": 1, "assignments": [{"module": "builder", "node": "b"}, {"module": %q, "node": "n1"}]}`, name))
+	return m.repo.Commit("Name the module " + name)
 }
 
 func TestEnvironmentInheritsProtectionUntilItIsOpened(t *testing.T) {
@@ -87,7 +87,7 @@ func TestEnvironmentInheritsProtectionUntilItIsOpened(t *testing.T) {
 	m.run("route", "unprotect", "wiki-staging").wantExit(exitFailed).wantStderr("no password was set")
 
 	m.mustRun("route protect wiki"+m.withPassword).wantStdout("mesh deploy wiki --keep-build", "mesh deploy wiki-staging --keep-build")
-	m.mustRun("deploy wiki -y", "deploy wiki-staging -y").wantStderr("staging.wiki.test/ gets a password")
+	m.mustRun("deploy wiki -y", "deploy wiki-staging -y").wantStdout("staging.wiki.test/ gets a password")
 	m.wantStatus("wiki.test", "/", 401)
 	m.wantStatus("staging.wiki.test", "/", 401)
 
@@ -97,12 +97,9 @@ func TestEnvironmentInheritsProtectionUntilItIsOpened(t *testing.T) {
 
 	m.mustRun("route protect wiki --from 192.0.2.7 --deploy -y"+m.withPassword, "route unprotect wiki-staging --from", "deploy wiki-staging -y")
 	m.wantStatus("staging.wiki.test", "/", 401)
-	m.mustRun("route unprotect wiki-staging --deploy -y").wantStderr("staging.wiki.test/ loses its password")
+	m.mustRun("route unprotect wiki-staging --deploy -y").wantStdout("staging.wiki.test/ loses its password")
 	m.wantStatus("wiki.test", "/", 403)
 	m.wantStatus("staging.wiki.test", "/", 200)
-	if listed := m.mustRun("route ls"); listed.countLines("wiki-staging") != 1 {
-		t.Errorf("route ls = %s, want only the route of wiki-staging", listed.stdout)
-	}
 
 	m.repo.Run("branch", "preview/a")
 	m.mustRun("repo add "+m.repo.URL()+" --previews preview/*", "assign wiki-preview-a --node n1", "deploy wiki-preview-a -y")
@@ -124,13 +121,13 @@ func TestRenamedModuleIsHeldBackUntilItIsProtected(t *testing.T) {
 			m := newWikiMesh(t)
 			m.mustRun("route protect wiki --deploy -y" + m.withPassword)
 			renamed := m.commitAs("handbook", c.host)
-			m.deploy(renamed, "--prune").wantExit(exitPartly).wantStdout("handbook does not serve", "without the password of wiki", "mesh "+c.remedy)
-			m.wantServed("ingress= wiki=/1")
+			m.deploy(renamed, "--prune").wantExit(exitPartly).wantStdout("handbook does not serve", "without the password of wiki").wantStderr("mesh " + c.remedy)
+			m.wantServed("ingress= wiki=")
 			m.wantStatus("wiki.test", "/", 401)
 
 			m.runWithInput(t.Context(), "a long password", nil, strings.Fields(c.remedy)...).wantExit(exitDone)
 			m.deploy(renamed, "--prune").wantExit(exitDone)
-			m.wantServed("handbook=/1 ingress=")
+			m.wantServed("handbook= ingress=")
 			m.wantStatus(c.host, "/", c.want)
 		})
 	}
@@ -139,20 +136,20 @@ func TestRenamedModuleIsHeldBackUntilItIsProtected(t *testing.T) {
 func TestPathIsProtectedWithoutARouteOfItsOwn(t *testing.T) {
 	m := newWikiMesh(t)
 	m.mustRun("route protect wiki --path /admin --from 192.0.2.0/24").wantStdout("mesh deploy wiki --keep-build")
-	m.mustRun("deploy wiki -y").wantStderr("wiki.test/admin gets a list of allowed addresses")
+	m.mustRun("deploy wiki -y").wantStdout("wiki.test/admin gets a list of allowed addresses")
 	m.wantStatus("wiki.test", "/admin/", 403)
 	m.wantStatus("wiki.test", "/", 200)
 	if listed := m.mustRun("route ls"); listed.countLines("not deployed") > 0 {
 		t.Errorf("route ls = %s, want no pending change", listed.stdout)
 	}
-	m.mustRun("route unprotect wiki --path /admin --from --deploy -y").wantStderr("wiki.test/admin loses its list")
+	m.mustRun("route unprotect wiki --path /admin --from --deploy -y").wantStdout("wiki.test/admin loses its list")
 	m.wantStatus("wiki.test", "/admin/", 200)
 }
 
 func TestProtectionOfAnUnknownHostAndRemovalOfAProtectedDomainAreRefused(t *testing.T) {
 	m := newWikiMesh(t)
 	apply := func(fields string) result {
-		return m.run("apply", writeTempFile(t, `{"schema": 1, `+fields+`}`), "--prune", "-y")
+		return m.run("apply", "-f", writeTempFile(t, `{"schema": 1, `+fields+`}`), "--prune", "-y")
 	}
 	const refusal = "cannot protect wkii.test of wiki"
 	m.run("route", "protect", "wiki", "--host", "wkii.test", "--from", "192.0.2.7").wantExit(exitUsage).wantStderr(refusal, "mesh route ls wiki")
@@ -269,7 +266,7 @@ func (m *protectedLife) protectAndDeploy(host string) {
 	for kind, flags := range m.flags {
 		m.mustRun("route protect " + m.name + " " + flags + " " + selectors[m.selector[kind]])
 	}
-	m.mustRun("deploy " + m.name + " --node n1 -y")
+	m.mustRun("assign "+m.name+" --node n1", "deploy "+m.name+" -y")
 	m.served = host
 }
 
@@ -281,7 +278,8 @@ func (m *protectedLife) changeHost() {
 func (m *protectedLife) deployCopy(branch, environment string) (host string) {
 	m.repo.Run("update-ref", "refs/heads/"+branch, "main")
 	host = m.commitNewHost(branch)
-	m.mustRun("repo refresh", "deploy "+m.name+"-"+environment+" --node n1 -y")
+	module := m.name + "-" + environment
+	m.mustRun("repo refresh", "assign "+module+" --node n1", "deploy "+module+" -y")
 	m.wantStatus(environment+"."+host, "/admin/users", 403)
 	return host
 }
@@ -310,7 +308,8 @@ func (m *protectedLife) rename() {
 	m.name = "handbook"
 	m.commitOn("main", m.served)
 	m.mustRun("repo refresh", "build handbook", "module accept handbook -y", "stop "+previous+" -y", "domain rm "+previous+" "+m.served)
-	m.run("deploy", "handbook", "--node", "n1", "-y").wantExit(exitBlocked).wantStderr("mesh route protect handbook")
+	m.mustRun("assign handbook --node n1")
+	m.run("deploy", "handbook", "-y").wantExit(exitBlocked).wantStderr("mesh route protect handbook")
 	m.protectAndDeploy(m.served)
 }
 

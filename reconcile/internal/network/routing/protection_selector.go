@@ -28,7 +28,8 @@ func checkSelector(ctx context.Context, q extension.Queryer, mesh compose.Mesh, 
 	if err != nil {
 		return err
 	}
-	if len(versions) == 0 {
+	isRouted := func(version protection.Module) bool { return len(version.Routes) > 0 }
+	if !slices.ContainsFunc(versions, isRouted) { // a launch withholds the routes of guarded pages until they are protected
 		return nil
 	}
 	var problem error
