@@ -63,6 +63,9 @@ func (m *gitMesh) startHost(name string, capabilities []string) {
 			}
 			reconciletest.Applied(r, d)
 			for _, resource := range d.Resources {
+				if resource.Type == schema.TypeJob { // hosts report runs separately
+					continue
+				}
 				r.Resources = append(r.Resources, schema.ResourceStatus{ID: resource.ID, Type: resource.Type, Phase: "running"})
 			}
 		}

@@ -133,6 +133,16 @@ func TestRenamedModuleIsHeldBackUntilItIsProtected(t *testing.T) {
 	}
 }
 
+func TestHostNameOfARemovedModuleDoesNotPassToAnOpenOne(t *testing.T) {
+	m := newWikiMesh(t)
+	m.mustRun("route protect wiki --deploy -y" + m.withPassword)
+	m.commitAs("handbook", "wiki.test")
+	m.mustRun("repo refresh", "rm wiki -y", "build handbook", "assign handbook --node n1")
+	m.run("deploy", "handbook", "-y").wantExit(exitBlocked).wantStderr("without the password of wiki", "mesh domain rm wiki wiki.test")
+	m.mustRun("domain rm wiki wiki.test", "deploy handbook -y")
+	m.wantStatus("wiki.test", "/", 200)
+}
+
 func TestPathIsProtectedWithoutARouteOfItsOwn(t *testing.T) {
 	m := newWikiMesh(t)
 	m.mustRun("route protect wiki --path /admin --from 192.0.2.0/24").wantStdout("mesh deploy wiki --keep-build")
@@ -299,7 +309,9 @@ func (m *protectedLife) rollBack() {
 func (m *protectedLife) restore() {
 	earlier := m.served
 	m.changeHost()
-	m.mustRun("backup restore " + m.name + " --with-version -y")
+	var listed api.DataBackups
+	m.must(json.Unmarshal([]byte(m.mustRun("backup ls "+m.name+" -o json").stdout), &listed))
+	m.mustRun("backup restore " + m.name + " " + listed.Points[0].ID + " --with-version -y")
 	m.served = earlier
 }
 
@@ -307,8 +319,7 @@ func (m *protectedLife) rename() {
 	previous := m.name
 	m.name = "handbook"
 	m.commitOn("main", m.served)
-	m.mustRun("repo refresh", "build handbook", "module accept handbook -y", "stop "+previous+" -y", "domain rm "+previous+" "+m.served)
-	m.mustRun("assign handbook --node n1")
+	m.mustRun("repo refresh", "build handbook", "module accept handbook -y", "rm "+previous+" -y", "assign handbook --node n1")
 	m.run("deploy", "handbook", "-y").wantExit(exitBlocked).wantStderr("mesh route protect handbook")
 	m.protectAndDeploy(m.served)
 }

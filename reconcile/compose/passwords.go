@@ -47,7 +47,7 @@ func (c *composer) protectedModule(a Assignment) protection.Module {
 
 // protectRoutes returns a container's named routes with what they require, and with one for each protected path below them.
 func (e referenceExpander) protectRoutes(container string, named []protection.Route) (routes []schema.Route) {
-	if set := e.input.Mesh.protections(); len(set.Entries) > 0 && len(named) > 0 {
+	if set := e.input.Mesh.protections(); !set.IsEmpty() && len(named) > 0 {
 		named = set.Protect(e.withRoutes(append(named, e.routesExcept(container)...)))
 	}
 	for _, r := range named {
@@ -119,7 +119,7 @@ func hasResponseTimeout(r schema.Resource) bool {
 func (c *composer) checkProtections(module string, resources []schema.Resource) []api.Blocked {
 	mesh := c.input.Mesh
 	set := mesh.protections()
-	if len(set.Entries) == 0 || slices.Contains(mesh.Stopped, module) {
+	if set.IsEmpty() || slices.Contains(mesh.Stopped, module) {
 		return nil
 	}
 	assignment := Assignment{Module: module}

@@ -235,13 +235,14 @@ ON CONFLICT (host) DO UPDATE SET container = $3, redirect = $4 WHERE d.module = 
 }
 
 // RemoveDomain deletes one of a module's added or stored default names. A stopped module loses its route at once, because no
-// push would remove it. That includes a name from its module.json.
+// push would remove it. That includes a name from its module.json. A removed module's protected name becomes free for any module.
 func RemoveDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.Domain) error {
 	deleted, err := tx.Exec(ctx, `
 WITH released AS (DELETE FROM mesh.routes WHERE (host, module) = ($1, $2) AND stopped RETURNING host),
 retained AS (DELETE FROM mesh.retained_routes WHERE (host, module) = ($1, $2) RETURNING host),
+protected AS (DELETE FROM mesh.protected_routes WHERE (host, module) = ($1, $2) AND module_removed RETURNING host),
 deleted AS (DELETE FROM mesh.domains WHERE (host, module) = ($1, $2) RETURNING host)
-SELECT host FROM released UNION SELECT host FROM retained UNION SELECT host FROM deleted`, in.Host, in.Module)
+SELECT host FROM released UNION SELECT host FROM retained UNION SELECT host FROM protected UNION SELECT host FROM deleted`, in.Host, in.Module)
 	if err != nil {
 		return fmt.Errorf("delete host name %s: %w", in.Host, err)
 	}

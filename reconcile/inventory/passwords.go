@@ -78,13 +78,22 @@ func RestorePassword(ctx context.Context, c *extension.Context, tx pgx.Tx, id st
 	return InvalidateRouted(ctx, c, tx)
 }
 
-// ForgetPasswords removes the passwords and conditions of a module's routes.
+// ForgetPasswords removes the passwords and conditions of a module's routes. Their host names still do not pass to an unprotected module.
 func ForgetPasswords(ctx context.Context, tx pgx.Tx, module string) error {
+	err := store.Exec(ctx, tx, "mark the protected routes of "+module, `
+WITH own AS (
+  SELECT host, path FROM mesh.protected_routes WHERE module = $1 AND string_to_array(route->>'password-id', '+') && ARRAY(
+    SELECT id FROM mesh.operator_passwords WHERE target = $1 AND NOT removed
+    UNION ALL SELECT id FROM mesh.route_conditions WHERE target = $1 AND NOT removed)),
+inherited AS (DELETE FROM mesh.protected_routes WHERE module = $1 AND NOT module_removed AND (host, path) NOT IN (TABLE own))
+UPDATE mesh.protected_routes SET module_removed = true WHERE (host, path) IN (TABLE own)`, module)
+	if err != nil {
+		return err
+	}
 	if _, err := tx.Exec(ctx, `UPDATE mesh.route_passwords SET removed = true WHERE target = $1 AND NOT previews`, module); err != nil {
 		return fmt.Errorf("remove the passwords of %s: %w", module, err)
 	}
-	if _, err := tx.Exec(ctx, `
-WITH routes AS (DELETE FROM mesh.protected_routes WHERE module = $1) DELETE FROM mesh.last_protections WHERE module = $1`, module); err != nil {
+	if _, err := tx.Exec(ctx, `DELETE FROM mesh.last_protections WHERE module = $1`, module); err != nil {
 		return fmt.Errorf("forget the deployed passwords and conditions of %s: %w", module, err)
 	}
 	return routeconditions.ForgetModule(ctx, tx, module)
@@ -113,7 +122,7 @@ func DeleteUnusedPasswords(ctx context.Context, tx pgx.Tx) ([]string, error) {
 		return nil, err
 	}
 	err := store.Exec(ctx, tx, "delete the dropped routes whose protection is gone", `
-DELETE FROM mesh.protected_routes WHERE NOT string_to_array(route->>'password-id', '+') && ARRAY(
+DELETE FROM mesh.protected_routes WHERE NOT module_removed AND NOT string_to_array(route->>'password-id', '+') && ARRAY(
   SELECT id FROM mesh.route_passwords UNION ALL SELECT id FROM mesh.route_conditions)`)
 	if err != nil {
 		return nil, err

@@ -32,8 +32,8 @@ SELECT jsonb_build_object(
       jsonb_build_object('ID', id, 'previews', previews, 'target', target, 'host', host, 'path', path, 'Removed', removed, 'Opens', opens, 'Auth', auth)
       ORDER BY previews, target, length(path) DESC, path, host DESC, removed, id)
     FROM entry WHERE NOT removed OR id IN (SELECT id FROM deployed)),
-  'Served', (SELECT jsonb_agg(route || jsonb_build_object('Module', module, 'Container', container) ORDER BY length(path) DESC, path, host)
-    FROM mesh.protected_routes),
+  'Served', (SELECT jsonb_agg(route || jsonb_build_object('Module', module, 'Container', container, 'ModuleRemoved', module_removed)
+    ORDER BY length(path) DESC, path, host) FROM mesh.protected_routes),
   'Deployed', (SELECT jsonb_object_agg(module, ids) FROM (SELECT module, jsonb_agg(id ORDER BY id) AS ids FROM deployed GROUP BY module) m))`
 
 // recordProtections stores the IDs that each module's routes have in a push, and the routes that have any.
@@ -57,9 +57,9 @@ opened AS (DELETE FROM mesh.protected_routes p USING served s WHERE (p.host, p.p
 stored AS (
   INSERT INTO mesh.protected_routes
   SELECT DISTINCT ON (host, path) * FROM (
-    SELECT host, path, module, container, route FROM served WHERE protected
-    EXCEPT SELECT host, path, module, container, route FROM mesh.protected_routes) fresh ORDER BY host, path
-  ON CONFLICT (host, path) DO UPDATE SET module = excluded.module, container = excluded.container, route = excluded.route)
+    SELECT host, path, module, container, route, false FROM served WHERE protected
+    EXCEPT SELECT host, path, module, container, route, module_removed FROM mesh.protected_routes) fresh ORDER BY host, path
+  ON CONFLICT (host, path) DO UPDATE SET module = excluded.module, container = excluded.container, route = excluded.route, module_removed = false)
 INSERT INTO mesh.last_protections SELECT module, ids FROM pushed
 WHERE ids <> '{}' AND module NOT IN (SELECT module FROM mesh.last_protections) ON CONFLICT DO NOTHING`, byModule, routes)
 }

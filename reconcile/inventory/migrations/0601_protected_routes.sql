@@ -6,10 +6,11 @@ CREATE TABLE mesh.protected_routes (
   module text NOT NULL,
   container text NOT NULL, -- '' if it is unknown
   route jsonb NOT NULL,
+  module_removed boolean NOT NULL DEFAULT false, -- and its passwords and conditions with it
   PRIMARY KEY (host, path)
 );
 
-INSERT INTO mesh.protected_routes
+INSERT INTO mesh.protected_routes (host, path, module, container, route)
 SELECT host, path, module, '', route FROM (
   SELECT host, path, module, route FROM mesh.routes WHERE removed_in IS NULL
   UNION ALL SELECT host, path, module, route FROM mesh.retained_routes) served

@@ -5,8 +5,9 @@ import "slices"
 // rule is an entry as it applies to one route.
 type rule struct {
 	Entry
-	path     string // it covers this path, and those below it
-	isPassed bool   // the entry is that of a module whose place the route takes
+	path string // it covers this path, and those below it
+	// openCommand is set if the entry is that of a module whose place the route takes. It lets the route do without the entry.
+	openCommand string
 }
 
 // protectedRoute is a route, and the rule of each kind that it requires.

@@ -19,7 +19,7 @@ func stripping(r Route) Route {
 
 func served(module string, r Route, ids string) []ServedRoute {
 	r.PasswordID = ids
-	return []ServedRoute{{r, module}}
+	return []ServedRoute{{Route: r, Module: module}}
 }
 
 func TestProtectClosesRoutesWhoseNamesChange(t *testing.T) {

@@ -59,7 +59,7 @@ func checkPassed(m Module, applied []protectedRoute) (blocked []api.Blocked) {
 	reported := map[string]bool{}
 	for _, r := range applied {
 		for kind, rule := range r.rules {
-			if !rule.isPassed || reported[rule.ID] {
+			if rule.openCommand == "" || reported[rule.ID] {
 				continue
 			}
 			reported[rule.ID] = true
@@ -70,7 +70,7 @@ func checkPassed(m Module, applied []protectedRoute) (blocked []api.Blocked) {
 			blocked = append(blocked, api.Blocked{
 				Module:  m.Module,
 				Message: fmt.Sprintf("it would serve %s%s without the %s of %s", r.Host, r.Prefix(), kindNames[kind], Describe(rule.RouteSelector)),
-				Remedy:  command + rule.protectFlags() + "; or, to open it: " + rule.RemoveCommand(),
+				Remedy:  command + rule.protectFlags() + "; or, to open it: " + rule.openCommand,
 			})
 		}
 	}
@@ -84,6 +84,8 @@ func (e Entry) protectFlags() string {
 		return " --from ADDRESSES"
 	case e.Auth != nil:
 		return " --auth " + e.Auth.Module + e.Auth.Path
+	case e.Kind() == Auth:
+		return " --auth MODULE"
 	}
 	return ""
 }

@@ -51,7 +51,8 @@ type Route struct {
 // ServedRoute is a protected route that has been pushed.
 type ServedRoute struct {
 	Route
-	Module string
+	Module        string
+	ModuleRemoved bool // and its entries with it
 }
 
 // Subject is a module, as selectors see it.
@@ -103,6 +104,9 @@ func Selects(s api.RouteSelector, m Subject, route schema.Route, copiedHost stri
 func covers(prefix, path string) bool {
 	return strings.HasPrefix(path+"/", strings.TrimSuffix(prefix, "/")+"/")
 }
+
+// IsEmpty reports whether the set can protect no route.
+func (s Set) IsEmpty() bool { return len(s.Entries)+len(s.Served) == 0 }
 
 func (s Set) isDeployed(module string, e Entry) bool {
 	return slices.Contains(s.Deployed[module], e.ID)

@@ -104,12 +104,29 @@ func (f ruleFinder) findPassed(r Route) (rules []rule) {
 		if !f.succeeds(r, old) {
 			continue
 		}
+		if old.ModuleRemoved {
+			rules = append(rules, old.rulesAfterRemoval(m.Module)...)
+			continue
+		}
 		for _, e := range f.set.Entries {
 			isForeign := !m.IsSelectedBy(e.RouteSelector) && !m.Inherits(e)
 			if isForeign && old.requires(e) && (!e.Removed || f.set.keeps(m.Module, e)) {
-				rules = append(rules, rule{Entry: e, path: old.Prefix(), isPassed: true})
+				rules = append(rules, rule{Entry: e, path: old.Prefix(), openCommand: e.RemoveCommand()})
 			}
 		}
+	}
+	return rules
+}
+
+// rulesAfterRemoval returns what the route of a removed module required. The ingress answers 503 for those IDs, which no longer exist.
+// A new module of the same name starts without them.
+func (old ServedRoute) rulesAfterRemoval(successor string) (rules []rule) {
+	if old.Module == successor {
+		return nil
+	}
+	for _, id := range ParseIDs(old.PasswordID).List() {
+		entry := Entry{Target: old.Module, ID: id}
+		rules = append(rules, rule{Entry: entry, path: old.Prefix(), openCommand: "mesh domain rm " + old.Module + " " + old.Host})
 	}
 	return rules
 }
