@@ -74,6 +74,9 @@ func domainMethods() []extension.Method {
 			return listDomainsAfter(ctx, c, err)
 		}),
 		extension.Handle(api.DomainRemove, onModule, func(ctx context.Context, c *mc, in api.Domain) (api.Domains, error) {
+			if err := checkCanRemoveDomain(ctx, c.Tx, in); err != nil {
+				return api.Domains{}, err
+			}
 			return listDomainsAfter(ctx, c, RemoveDomain(ctx, c.Context, c.Tx, in))
 		}),
 	}
@@ -183,6 +186,18 @@ func checkCanRedirect(ctx context.Context, q Queryer, in api.Domain) error {
 	return nil
 }
 
+// checkCanRemoveDomain refuses an added name that a password or condition names. That of a default name moves to its successor.
+func checkCanRemoveDomain(ctx context.Context, q Queryer, in api.Domain) error {
+	mesh, err := MeshOf(ctx, q, "")
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(mesh.Domains[in.Module], func(d api.Domain) bool { return d.Host == in.Host && !d.Default }) {
+		return nil
+	}
+	return mesh.Protections.CheckHostRemoval(in.Module, in.Host)
+}
+
 // hostOfURL returns a URL's host name in its stored form, or "" if the URL is invalid.
 func hostOfURL(text string) string {
 	parsed, err := url.Parse(text)
@@ -220,13 +235,14 @@ ON CONFLICT (host) DO UPDATE SET container = $3, redirect = $4 WHERE d.module = 
 }
 
 // RemoveDomain deletes one of a module's added or stored default names. A stopped module loses its route at once, because no
-// push would remove it. That includes a name from its module.json.
+// push would remove it. That includes a name from its module.json. A removed module's protected name becomes free for any module.
 func RemoveDomain(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.Domain) error {
 	deleted, err := tx.Exec(ctx, `
 WITH released AS (DELETE FROM mesh.routes WHERE (host, module) = ($1, $2) AND stopped RETURNING host),
 retained AS (DELETE FROM mesh.retained_routes WHERE (host, module) = ($1, $2) RETURNING host),
+protected AS (DELETE FROM mesh.protected_routes WHERE (host, module) = ($1, $2) AND module_removed RETURNING host),
 deleted AS (DELETE FROM mesh.domains WHERE (host, module) = ($1, $2) RETURNING host)
-SELECT host FROM released UNION SELECT host FROM retained UNION SELECT host FROM deleted`, in.Host, in.Module)
+SELECT host FROM released UNION SELECT host FROM retained UNION SELECT host FROM protected UNION SELECT host FROM deleted`, in.Host, in.Module)
 	if err != nil {
 		return fmt.Errorf("delete host name %s: %w", in.Host, err)
 	}

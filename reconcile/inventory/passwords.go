@@ -78,8 +78,18 @@ func RestorePassword(ctx context.Context, c *extension.Context, tx pgx.Tx, id st
 	return InvalidateRouted(ctx, c, tx)
 }
 
-// ForgetPasswords removes the passwords and conditions of a module's routes.
+// ForgetPasswords removes the passwords and conditions of a module's routes. Their host names still do not pass to an unprotected module.
 func ForgetPasswords(ctx context.Context, tx pgx.Tx, module string) error {
+	err := store.Exec(ctx, tx, "mark the protected routes of "+module, `
+WITH own AS (
+  SELECT host, path FROM mesh.protected_routes WHERE module = $1 AND string_to_array(route->>'password-id', '+') && ARRAY(
+    SELECT id FROM mesh.operator_passwords WHERE target = $1 AND NOT removed
+    UNION ALL SELECT id FROM mesh.route_conditions WHERE target = $1 AND NOT removed)),
+inherited AS (DELETE FROM mesh.protected_routes WHERE module = $1 AND NOT module_removed AND (host, path) NOT IN (TABLE own))
+UPDATE mesh.protected_routes SET module_removed = true WHERE (host, path) IN (TABLE own)`, module)
+	if err != nil {
+		return err
+	}
 	if _, err := tx.Exec(ctx, `UPDATE mesh.route_passwords SET removed = true WHERE target = $1 AND NOT previews`, module); err != nil {
 		return fmt.Errorf("remove the passwords of %s: %w", module, err)
 	}
@@ -109,6 +119,12 @@ func DeleteUnusedPasswords(ctx context.Context, tx pgx.Tx) ([]string, error) {
 		return nil, fmt.Errorf("list the deployed passwords and conditions: %w", err)
 	}
 	if err := routeconditions.Prune(ctx, tx, deployed); err != nil {
+		return nil, err
+	}
+	err := store.Exec(ctx, tx, "delete the dropped routes whose protection is gone", `
+DELETE FROM mesh.protected_routes WHERE NOT module_removed AND NOT string_to_array(route->>'password-id', '+') && ARRAY(
+  SELECT id FROM mesh.route_passwords UNION ALL SELECT id FROM mesh.route_conditions)`)
+	if err != nil {
 		return nil, err
 	}
 	return store.Rows(ctx, tx, pgx.RowTo[string], "delete unused passwords",
