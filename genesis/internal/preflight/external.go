@@ -8,13 +8,16 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/install/external"
+	"github.com/mesh-control/mesh/internal/network/ipscope"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/registry/server"
@@ -102,9 +105,19 @@ func (t Target) checkDatabase(ctx context.Context, isNew bool) Check {
 		return check
 	}
 	if !facts.tls || c.CA == "" {
+		if isNew && !t.Restoring && slices.ContainsFunc(external.Hosts(c), func(host string) bool { return isPublicHost(ctx, host) }) {
+			return failedCheck("pass --database-ca FILE, or --database-ca system for a public CA", "%s is a public address, and its server would not be verified", address)
+		}
 		return Check{Level: Warn, Message: "the connection to " + address + " does not verify the server", Fix: "enable TLS on the server, and pass --database-ca"}
 	}
 	return okCheck("PostgreSQL %d at %s", facts.version, address)
+}
+
+// isPublicHost reports whether a HOST:PORT has an address on the internet.
+func isPublicHost(ctx context.Context, hostAndPort string) bool {
+	host, _, _ := net.SplitHostPort(hostAndPort)
+	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // checkHosts reports a name that does not resolve
+	return slices.ContainsFunc(addresses, func(a netip.Addr) bool { return ipscope.IsPublic(a.Unmap()) })
 }
 
 // runsOnExternal reports whether the mesh is already installed, with the given server external.

@@ -66,6 +66,15 @@ func TestCheckDatabase(t *testing.T) {
 	expectCheck(t, l, valid, Warn, "does not verify the server")
 }
 
+func TestOnlyDatabaseOnTheInternetNeedsCA(t *testing.T) {
+	t.Parallel()
+	for host, want := range map[string]bool{"203.0.113.5:5432": true, "[2001:db8::5]:5432": true, "10.0.0.5:5432": false, "100.64.0.5:5432": false, "localhost:5432": false} {
+		if got := isPublicHost(t.Context(), host); got != want {
+			t.Errorf("%s is public = %t, want %t", host, got, want)
+		}
+	}
+}
+
 func TestCheckS3RefusesAnotherRegistrysPrefix(t *testing.T) {
 	t.Parallel()
 	backend := s3mem.New()
