@@ -212,6 +212,9 @@ func removeUnusedDependencies(ctx context.Context, c *extension.Context, tx pgx.
 		dropped = append(dropped, removed...)
 		for _, name := range removed {
 			module, node, _ := strings.Cut(name, "@")
+			if err := revokeTokensOfUnassigned(ctx, c, tx, module, node); err != nil {
+				return dropped, err
+			}
 			if err := scheduleRecomposeOfAffectedNodes(ctx, c, tx, node, module); err != nil {
 				return dropped, err
 			}

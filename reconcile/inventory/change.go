@@ -136,7 +136,7 @@ func deleteAssignment(ctx context.Context, c *extension.Context, tx pgx.Tx, in a
 	if deleted.RowsAffected() == 0 {
 		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("%s is not assigned to %s", in.Module, in.Node), Remedy: "mesh node show " + in.Node}
 	}
-	return nil
+	return revokeTokensOfUnassigned(ctx, c, tx, in.Module, in.Node)
 }
 
 // Known reports whether a module has been built, or the catalogue has found it in a watched repository.

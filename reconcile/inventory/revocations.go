@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // RevocationWork is the name and only key of the reconciler that sends the [TokenRevocations] to the registries.
@@ -25,6 +26,20 @@ ON CONFLICT (holder) DO UPDATE SET count = r.count + 1, unsent_since = coalesce(
 		return fmt.Errorf("revoke the registry tokens on node %s: %w", node, err)
 	}
 	return c.Work.Enqueue(ctx, tx, RevocationWork, RevocationWork, time.Time{})
+}
+
+// revokeTokensOfUnassigned revokes the registry tokens of a module that has left a node, if any version of it could get one.
+func revokeTokensOfUnassigned(ctx context.Context, c *extension.Context, tx pgx.Tx, module, node string) error {
+	usesRegistry, err := store.Value[bool](ctx, tx, "read the requirements of module "+module,
+		`SELECT EXISTS (SELECT FROM mesh.manifest_documents WHERE module = $1 AND document->'requires' @> $2)`,
+		module, []map[string]string{{"name": schema.ConfigArtifactStore}})
+	if err != nil {
+		return err
+	}
+	if !usesRegistry {
+		return nil
+	}
+	return RevokeTokens(ctx, c, tx, module, node)
 }
 
 // revokeTokensIfReplaced spares a machine that rejoins with its own sealing key, because only another key gets new tokens.

@@ -2,7 +2,6 @@ package inventory
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -39,8 +38,15 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 	for i, a := range assignments {
 		kept[i] = a.Module
 	}
-	if _, err := c.Tx.Exec(ctx, `DELETE FROM mesh.assignments WHERE node = $1 AND module <> ALL($2)`, node, kept); err != nil {
-		return fmt.Errorf("roll back assignments on node %s: %w", node, err)
+	removed, err := store.Rows(ctx, c.Tx, pgx.RowTo[string], "roll back assignments on node "+node,
+		`DELETE FROM mesh.assignments WHERE node = $1 AND module <> ALL($2) RETURNING module`, node, kept)
+	if err != nil {
+		return err
+	}
+	for _, module := range removed {
+		if err := revokeTokensOfUnassigned(ctx, c.Context, c.Tx, module, node); err != nil {
+			return err
+		}
 	}
 	for _, a := range assignments {
 		target, latest := manifests[a.Module], newest[a.Module].Digest

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/revocation"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
@@ -178,6 +179,14 @@ func (s *Secrets) ensureRegistryCredential(
 		return nil, fmt.Errorf("encode registry credential for module %s: %w", consumer, err)
 	}
 	variant := schema.Digest(append(encoded, s.config.TokenKey...))
+	holder := revocation.Holder(consumer, recipient.node)
+	revoked, err := inventory.TokenRevocations(ctx, tx, holder)
+	if err != nil {
+		return nil, err
+	}
+	if revoked[holder] > 0 { // a module that returns to a node may still have its stored credential
+		variant += ", revocation " + strconv.Itoa(revoked[holder])
+	}
 	same := before.provider == binding.Module && before.providerNode == binding.Node
 	if same && before.variant == variant && before.credential.Recipient == recipient.fingerprint {
 		return nil, nil
