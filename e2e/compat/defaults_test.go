@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -33,7 +34,10 @@ if curl -fsk --noproxy '*' "https://$address:$controller_port/metrics" >/dev/nul
 		return strings.Join(strings.Fields(open), " ")
 	}
 	startOfDatabase := func() string { return in.runSQL(in.databaseCredential().URL, "SELECT pg_postmaster_start_time()") }
-	assertEqual(t, "open servers after the upgrade", openServers(), "git metrics postgres")
+	assertEqual(t, "open servers after the upgrade", openServers(), "postgres")
+	testenv.Eventually(t, testenv.Timeout, "the internal ports are closed", func() bool {
+		return strings.Contains(in.runMesh("network", "access"), "the internal ports are closed")
+	})
 	started := startOfDatabase()
 
 	for _, finding := range in.exposures() {

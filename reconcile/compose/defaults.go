@@ -2,22 +2,31 @@ package compose
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/mesh-control/mesh/schema"
 )
 
-// safeDefaults returns the defaults that replace those of a module's module.json in a new installation. The defaults in
-// module.json must stay permissive, because an upgrade builds the same file into a mesh that is already running.
-func safeDefaults(module, nodeAddress string) map[string]string {
-	switch module {
+// safeDefaults returns the defaults that replace those of a module's module.json. The defaults in module.json must stay permissive,
+// because the controller of an earlier release deploys the same file during an upgrade.
+func (m Mesh) safeDefaults(a Assignment) map[string]string {
+	switch a.Module {
 	case "controller", "builder", "ingress":
 		return map[string]string{"metrics-auth": "true"}
 	case "catalogue":
 		return map[string]string{"metrics-auth": "true", "git-auth": "true"}
 	case postgresModule:
+		if m.LegacyDefaults { // each consumer needs a deploy first
+			return nil
+		}
 		return map[string]string{"tls": "required"}
 	case "broker":
-		return map[string]string{"address": nodeAddress, "management-address": "127.0.0.1"}
+		address, management := m.index.nodes[a.Node].Address, "127.0.0.1"
+		isRemoteController := func(other Assignment) bool { return other.Module == "controller" && other.Node != a.Node }
+		if m.LegacyDefaults && slices.ContainsFunc(m.Assignments, isRemoteController) { // it has never needed the setting
+			management = address
+		}
+		return map[string]string{"address": address, "management-address": management}
 	}
 	return nil
 }
@@ -32,8 +41,8 @@ func (m Mesh) Settings(a Assignment) (map[string]string, error) {
 // withSafeDefaults returns the assignment's settings, and the safe defaults of the others. A module that does not accept
 // all of those defaults only shares its name with one of Mesh's, and gets none.
 func (m Mesh) withSafeDefaults(a Assignment, declared map[string]schema.Setting) map[string]string {
-	defaults := safeDefaults(a.Module, m.index.nodes[a.Node].Address)
-	if defaults == nil || m.LegacyDefaults || CheckSettings(declared, defaults) != nil {
+	defaults := m.safeDefaults(a)
+	if defaults == nil || CheckSettings(declared, defaults) != nil {
 		return a.Settings
 	}
 	maps.Copy(defaults, a.Settings)

@@ -56,13 +56,13 @@ func composeShipped(t *testing.T, legacy bool) map[string]schema.Resource {
 	return resources
 }
 
-func TestSafeDefaultsApplyOnlyToNewInstallations(t *testing.T) {
+func TestUpgradedMeshGetsSafeDefaultsExceptDatabaseTLS(t *testing.T) {
 	fresh, upgraded := composeShipped(t, false), composeShipped(t, true)
 	for name, c := range map[string]struct{ got, want any }{
 		"new broker's ports": {
 			fresh["broker/server"].Ports, []schema.Port{{Container: 5671, Address: "10.0.0.1"}, {Container: 15671, Address: "127.0.0.1"}},
 		},
-		"upgraded broker's ports":   {upgraded["broker/server"].Ports, []schema.Port{{Container: 5671}, {Container: 15671}}},
+		"upgraded broker's ports":   {upgraded["broker/server"].Ports, fresh["broker/server"].Ports},
 		"database server":           {fresh["postgres/server"], upgraded["postgres/server"]},
 		"new server requires TLS":   {slices.Contains(fresh["postgres/provisioner"].Command, "required"), true},
 		"upgraded consumer's env":   {upgraded["shop/web"].Env, map[string]string{"PGSSLMODE": "verify-full"}},
@@ -75,6 +75,18 @@ func TestSafeDefaultsApplyOnlyToNewInstallations(t *testing.T) {
 		if !reflect.DeepEqual(c.got, c.want) {
 			t.Errorf("%s = %+v, want %+v", name, c.got, c.want)
 		}
+	}
+}
+
+func TestUpgradedBrokerStaysReachableForControllerOnAnotherNode(t *testing.T) {
+	declared := map[string]schema.Setting{"address": {Type: "string"}, "management-address": {Type: "string"}}
+	mesh := compose.Mesh{
+		LegacyDefaults: true, Nodes: []compose.Node{{Name: "n1", Address: "10.0.0.1"}, {Name: "n2", Address: "10.0.0.2"}},
+		Manifests:   map[string]compose.Manifest{"broker": {Document: schema.Manifest{Settings: declared}}},
+		Assignments: []compose.Assignment{{Module: "broker", Node: "n1"}, {Module: "controller", Node: "n2"}},
+	}
+	if got, err := mesh.Settings(mesh.Assignments[0]); err != nil || got["management-address"] != "10.0.0.1" {
+		t.Errorf("settings = %v, %v; want management-address=10.0.0.1", got, err)
 	}
 }
 

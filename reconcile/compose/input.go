@@ -80,7 +80,7 @@ type Mesh struct {
 	Passwords []api.RoutePassword
 	// Protections holds the conditions of routes too, and which are deployed. Only Mesh's own packages can fill it in.
 	Protections protection.Set
-	// LegacyDefaults is set for a mesh that was installed before Mesh's own modules had safe defaults.
+	// LegacyDefaults is set for a mesh that was installed before its postgres required TLS.
 	LegacyDefaults bool
 	// RefusePlaintext blocks the consumers that would reach a provider without TLS at a public address. It is false for an upgraded
 	// mesh, in which they may be running.

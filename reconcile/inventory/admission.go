@@ -15,12 +15,12 @@ import (
 
 	"github.com/mesh-control/mesh/internal/network/failover"
 	"github.com/mesh-control/mesh/internal/network/firewall"
+	"github.com/mesh-control/mesh/internal/network/ipscope"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
-	"github.com/mesh-control/mesh/reconcile/internal/network/ipscope"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -168,8 +168,10 @@ ON CONFLICT (node) DO UPDATE SET status = $2, sent_digest = '' WHERE a.status IS
 func (i *Inventory) syncAdmission(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	var s accessState
 	err := run.Tx(ctx, func(tx pgx.Tx) (err error) {
-		s, err = i.readAccess(ctx, tx)
-		return err
+		if s, err = i.readAccess(ctx, tx); err != nil {
+			return err
+		}
+		return s.closeUpgradedPorts(ctx, tx)
 	})
 	if err != nil {
 		return "", err
@@ -183,6 +185,19 @@ func (i *Inventory) syncAdmission(ctx context.Context, run *extension.Run, _ str
 		err = errors.Join(err, resolvePublicNames(ctx, run, s.nodes))
 	}
 	return extension.Done, err
+}
+
+// closeUpgradedPorts closes the ports that have been open since before they could be closed, unless that could disconnect a node.
+func (s *accessState) closeUpgradedPorts(ctx context.Context, tx pgx.Tx) error {
+	if s.common.Closed || len(s.nodesWithUnknownSource()) > 0 {
+		return nil
+	}
+	deleted, err := tx.Exec(ctx, `DELETE FROM mesh.open_ports WHERE until_confirmed`)
+	if err != nil {
+		return fmt.Errorf("close the internal ports of the upgraded mesh: %w", err)
+	}
+	s.common.Closed = deleted.RowsAffected() > 0
+	return nil
 }
 
 // sendPolicy replaces any policy that is still queued for the node.

@@ -98,12 +98,12 @@ func (i *Inventory) setAccess(ctx context.Context, c *extension.MethodContext, i
 	if len(s.allowed) > maxAllowedSources {
 		return out, invalidInputError("at most %d addresses can be allowed: list their networks instead", maxAllowedSources)
 	}
-	if in.Closed != nil && *in.Closed != s.common.Closed {
-		statement := `INSERT INTO mesh.open_ports DEFAULT VALUES`
-		if s.common.Closed = *in.Closed; s.common.Closed {
+	if in.Closed != nil {
+		statement := `INSERT INTO mesh.open_ports DEFAULT VALUES ON CONFLICT (singleton) DO UPDATE SET until_confirmed = false`
+		if *in.Closed {
 			statement = `DELETE FROM mesh.open_ports`
 		}
-		if s.common.Closed && !in.Force {
+		if *in.Closed && !s.common.Closed && !in.Force {
 			if err := s.checkSourcesKnown(); err != nil {
 				return out, err
 			}
@@ -111,6 +111,7 @@ func (i *Inventory) setAccess(ctx context.Context, c *extension.MethodContext, i
 		if _, err := c.Tx.Exec(ctx, statement); err != nil {
 			return out, fmt.Errorf("store whether the internal ports are closed: %w", err)
 		}
+		s.common.Closed = *in.Closed
 	}
 	return s.describe(), enqueueAdmission(ctx, c.Context, c.Tx)
 }
@@ -139,14 +140,18 @@ func changeAllowedSources(ctx context.Context, tx pgx.Tx, in api.NetworkAccessIn
 	return nil
 }
 
-// checkSourcesKnown fails if closing the ports may disconnect a node, because NAT may hide its address.
-func (s accessState) checkSourcesKnown() error {
-	var unknown []string
+// nodesWithUnknownSource returns the nodes that closing the ports may disconnect, because NAT may hide their addresses.
+func (s accessState) nodesWithUnknownSource() (unknown []string) {
 	for _, n := range s.nodes {
 		if n.status == nil || (n.source == "" && !n.status.LocalOnly && len(s.nodes) > 1) {
 			unknown = append(unknown, n.Name)
 		}
 	}
+	return unknown
+}
+
+func (s accessState) checkSourcesKnown() error {
+	unknown := s.nodesWithUnknownSource()
 	if unknown == nil {
 		return nil
 	}
@@ -203,13 +208,12 @@ func (i *Inventory) checkAccess(ctx context.Context, c *extension.Context) (find
 			if n.Problem != "" && len(n.Sources) > 0 {
 				warn("firewall.admission", "the internal ports of "+n.Node+" may be open: "+n.Problem, "upgrade the host of "+n.Node+": see docs/operations/upgrade.md")
 			}
-		case n.Ports == nil:
-		case !s.common.Closed:
+		case n.Ports != nil && !s.common.Closed:
 			open = append(open, fmt.Sprintf("%s %v", n.Node, n.Ports))
 		case n.Problem != "":
-			warn("firewall.admission", "the internal ports of "+n.Node+" may be open: "+n.Problem,
+			warn("firewall.admission", "the ports of "+n.Node+" may be open: "+n.Problem,
 				"remove that cause on "+n.Node+"; the host requires root and a kernel with nftables")
-		case n.Pending && known.unconfirmed && known.sentDigest != "":
+		case n.Ports != nil && n.Pending && known.unconfirmed && known.sentDigest != "":
 			warn("firewall.admission", n.Node+" has not confirmed which machines may reach its internal ports", "look for "+admission.Update.Name+" in its host's log")
 		}
 	}

@@ -5,20 +5,35 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
 )
 
-func TestUpgradedMeshKeepsItsPortsOpen(t *testing.T) {
+func TestUpgradedMeshClosesItsPortsOnceNodesHaveConfirmed(t *testing.T) {
 	t.Parallel()
 	at := slices.IndexFunc(Migrations(), func(m store.Migration) bool { return m.Name == "inventory/0395_admission" })
 	pool := migratedStore(t, slices.Insert(Migrations(), at, store.Migration{
 		Name: "test/0001_node", SQL: `INSERT INTO nodes (name, address, identity, sealing_key, fingerprint) VALUES ('n1', '', '', '', '')`,
 	}))
-	if closed, err := arePortsClosed(t.Context(), pool); closed || err != nil {
-		t.Errorf("closed = %t, %v; want open ports", closed, err)
+	wantClosed := func(when string, status *admission.Status, want bool) {
+		t.Helper()
+		s := accessState{nodes: []nodeAccess{{Name: "n1", status: status}}}
+		if err := pgx.BeginFunc(t.Context(), pool, func(tx pgx.Tx) error { return s.closeUpgradedPorts(t.Context(), tx) }); err != nil {
+			t.Fatal(err)
+		}
+		if closed, err := arePortsClosed(t.Context(), pool); closed != want || s.common.Closed != want || err != nil {
+			t.Errorf("%s: stored as closed = %t, sent as closed = %t, %v; want %t", when, closed, s.common.Closed, err, want)
+		}
 	}
+	wantClosed("with the earlier host", nil, false)
+	wantClosed("with the upgraded host", &admission.Status{}, true)
+	if _, err := pool.Exec(t.Context(), `INSERT INTO mesh.open_ports DEFAULT VALUES`); err != nil {
+		t.Fatal(err)
+	}
+	wantClosed("after an operator has opened them", &admission.Status{}, false)
 	var mesh compose.Mesh
 	if err := addDefaults(t.Context(), pool, &mesh); mesh.RefusePlaintext || err != nil {
 		t.Errorf("refuses plaintext = %t, %v; want false", mesh.RefusePlaintext, err)

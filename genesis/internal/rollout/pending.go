@@ -44,3 +44,15 @@ func CheckOnlyControlPlaneIsPending(ctx context.Context, caller api.Caller, node
 	}
 	return nil
 }
+
+// pendingOn returns the modules that a push of the nodes would change or hold back.
+func pendingOn(ctx context.Context, caller api.Caller, nodes []string) (modules []string, _ error) {
+	plan, err := api.DeliveryPlan.Do(ctx, caller, api.PlanIn{Nodes: nodes})
+	if err != nil {
+		return nil, fmt.Errorf("plan a push of %s: %w", abbreviate(nodes), err)
+	}
+	for _, p := range plan.Nodes {
+		modules = append(modules, pendingModules(p)...)
+	}
+	return modules, nil
+}

@@ -62,7 +62,7 @@ func (s *step) add(args ...string) {
 func (s *step) addRelease(state meshState, modules ...string) {
 	if state.wholeNodes != "" {
 		for _, node := range state.nodesOf(modules...) {
-			s.add("push", node)
+			s.addPush(state, modules, []string{node})
 		}
 		return
 	}
@@ -71,6 +71,51 @@ func (s *step) addRelease(state meshState, modules ...string) {
 			s.add("deploy", module, "--no-build", longTimeout)
 		}
 	}
+}
+
+// addPush appends a push that releases modules on the nodes. The new controller may compose applications differently, for example with
+// closed ports. It then deploys only the modules instead.
+func (s *step) addPush(state meshState, modules, nodes []string, flags ...string) {
+	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error {
+		pending, err := pendingOn(ctx, u.Controller, nodes)
+		if err != nil {
+			return err
+		}
+		isApplication := func(module string) bool {
+			return state.modules[module].Repository != state.modules[controller].Repository
+		}
+		if !slices.ContainsFunc(pending, isApplication) {
+			return u.runCommand(ctx, slices.Concat([]string{"push"}, flags, nodes)...)
+		}
+		return u.deployPending(ctx, pending, modules)
+	})
+}
+
+// deployPending deploys those of the modules that are pending.
+func (u Upgrade) deployPending(ctx context.Context, pending, modules []string) error {
+	for _, module := range modules {
+		if !slices.Contains(pending, module) {
+			continue
+		}
+		if err := u.runCommand(ctx, "deploy", module, "--no-build", longTimeout); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addNewDefaults appends a second deploy of the modules that the previous controller has composed, if the new one gives them other defaults.
+func (s *step) addNewDefaults(state meshState) {
+	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error {
+		if canDeploy, err := CanDeploy(ctx, u.Controller); err != nil || !canDeploy {
+			return err
+		}
+		pending, err := pendingOn(ctx, u.Controller, state.nodesOf(catalogue, controller, builder))
+		if err != nil {
+			return err
+		}
+		return u.deployPending(ctx, pending, []string{catalogue, controller, builder})
+	})
 }
 
 // addImport appends the import of packaged programs. If compile is set, the mesh builds the modules that have none.
@@ -195,7 +240,10 @@ func (u Upgrade) steps(state meshState, pending, builders []string) []step {
 		store.addRelease(state, registry)
 	}
 
-	all := []step{resume, toolchain, build, control, store, u.hostsStep(state), u.otherModulesStep(state)}
+	hosts := u.hostsStep(state)
+	hosts.addNewDefaults(state)
+
+	all := []step{resume, toolchain, build, control, store, hosts, u.otherModulesStep(state)}
 	return slices.DeleteFunc(all, func(s step) bool { return len(s.actions) == 0 })
 }
 
@@ -210,10 +258,10 @@ func (u Upgrade) hostsStep(state meshState) step {
 		return hosts
 	}
 	if includesOwnNode {
-		hosts.add("push", u.Node)
+		hosts.addPush(state, []string{host}, []string{u.Node})
 	}
 	if others := slices.DeleteFunc(slices.Clone(state.hosts), func(node string) bool { return node == u.Node }); len(others) > 0 {
-		hosts.add(slices.Concat([]string{"push", "--wave=10%", longTimeout}, others)...)
+		hosts.addPush(state, []string{host}, others, "--wave=10%", longTimeout)
 	}
 	return hosts
 }

@@ -24,6 +24,7 @@ type fakeMesh struct {
 	missing  []string // the paths of the methods that the controller lacks
 	backups  api.BackupStatus
 	all      bool
+	after    map[string]func() // the effects of commands
 	commands []string
 	out      strings.Builder
 }
@@ -70,6 +71,9 @@ func (m *fakeMesh) Post(_ context.Context, path string, body []byte) ([]byte, er
 func (m *fakeMesh) upgrade(ctx context.Context, goImage string) error {
 	run := func(_ context.Context, args ...string) error {
 		m.commands = append(m.commands, strings.Join(args, " "))
+		if effect := m.after[strings.Join(args, " ")]; effect != nil {
+			effect()
+		}
 		if strings.Join(args, " ") == m.failing {
 			return errors.New("exit status 4")
 		}
@@ -147,6 +151,25 @@ func TestUpgradeOfAllModulesDeploysAPendingServerBeforeAnyPush(t *testing.T) {
 	m.plan = []api.NodePlan{{Node: "n1", Changes: []api.Change{{Resource: "postgres/server", Action: "recreate"}}}}
 	if err := m.upgrade(t.Context(), "go@digest"); err != nil || !strings.HasPrefix(m.commands[0], "deploy postgres") {
 		t.Errorf("error = %v, commands = %q; want the deploy of postgres first", err, m.commands)
+	}
+}
+
+func TestUpgradeAppliesNewControllersDefaultsToControlPlaneOnly(t *testing.T) {
+	t.Parallel()
+	m := newFirstReleaseMesh()
+	m.after = map[string]func(){
+		"push n1": func() {
+			m.missing = nil
+			m.plan = []api.NodePlan{{Changes: []api.Change{{Resource: "shop/server", Action: "recreate"}, {Resource: "host/program", Action: "update"}}}}
+		},
+		"deploy host --no-build --timeout=2h": func() { m.plan[0].Changes[1].Resource = "catalogue/server" },
+	}
+	if err := m.upgrade(t.Context(), ""); err != nil {
+		t.Fatal(err)
+	}
+	want := []string{"build registry --no-cache", "assign host --node n1", "deploy host --no-build --timeout=2h", "deploy catalogue --no-build --timeout=2h"}
+	if got := m.commands[slices.Index(m.commands, "push n1")+1:]; !slices.Equal(got, want) {
+		t.Errorf("commands after the controller's push = %q, want %q", got, want)
 	}
 }
 

@@ -12,26 +12,23 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// shippedMesh has Mesh's own modules on n1, and a consumer of postgres on n2.
+// shippedMesh has Mesh's postgres on n1, and a consumer on n2.
 func shippedMesh(t *testing.T, legacy bool) compose.Mesh {
 	mesh := compose.Mesh{
 		LegacyDefaults: legacy, Nodes: []compose.Node{{Name: "n1", Address: "10.0.0.1"}, {Name: "n2", Address: "10.0.0.2"}},
 		Manifests:   map[string]compose.Manifest{"shop": {Document: schema.Manifest{Requires: []schema.Requirement{{Name: "postgresql"}}}}},
 		Assignments: []compose.Assignment{{Module: "shop", Node: "n2"}},
 	}
-	for _, name := range []string{"controller", "catalogue", "builder", "postgres", "broker", "ingress"} {
-		text, err := os.ReadFile("../../../../modules/" + name + "/module.json")
-		if err != nil {
-			t.Fatal(err)
-		}
-		module, err := schema.ParseModule(name, text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		mesh.Manifests[name] = compose.Manifest{Document: schema.Manifest{Settings: module.Settings, Claims: module.Claims, Provides: module.Provides}}
-		mesh.Assignments = append(mesh.Assignments, compose.Assignment{Module: name, Node: "n1", Settings: map[string]string{}})
+	text, err := os.ReadFile("../../../../modules/postgres/module.json")
+	if err != nil {
+		t.Fatal(err)
 	}
-	mesh.Assignments[len(mesh.Assignments)-1].Settings["metrics-address"] = ":9180"
+	module, err := schema.ParseModule("postgres", text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mesh.Manifests["postgres"] = compose.Manifest{Document: schema.Manifest{Settings: module.Settings, Claims: module.Claims, Provides: module.Provides}}
+	mesh.Assignments = append(mesh.Assignments, compose.Assignment{Module: "postgres", Node: "n1", Settings: map[string]string{}})
 	return mesh
 }
 
@@ -51,14 +48,8 @@ func TestNewInstallationHasNoFindings(t *testing.T) {
 func TestFixesSetValidSettingsAndClearTheFindings(t *testing.T) {
 	mesh := shippedMesh(t, true)
 	got, want := fixes(mesh), []string{
-		"mesh assign catalogue --node n1 --set git-auth=true && mesh deploy catalogue --no-build",
-		"mesh assign controller --node n1 --set metrics-auth=true && mesh deploy controller --no-build",
-		"mesh assign catalogue --node n1 --set metrics-auth=true && mesh deploy catalogue --no-build",
-		"mesh assign builder --node n1 --set metrics-auth=true && mesh deploy builder --no-build",
-		"mesh assign ingress --node n1 --set metrics-auth=true && mesh deploy ingress --no-build",
 		"mesh assign postgres --node n1 --set tls=on && mesh deploy postgres --no-build && mesh deploy shop --keep-build && " +
 			"mesh assign postgres --node n1 --set tls=required && mesh deploy postgres --no-build",
-		"mesh assign broker --node n1 --set management-address=127.0.0.1 && mesh deploy broker --no-build",
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("fixes = %q, want %q", got, want)
@@ -80,13 +71,12 @@ func TestFixesSetValidSettingsAndClearTheFindings(t *testing.T) {
 
 func TestFixUpdatesModuleThatLacksTheSetting(t *testing.T) {
 	mesh := shippedMesh(t, false)
-	old := mesh.Manifests["broker"]
+	old := mesh.Manifests["postgres"]
 	old.Document.Settings = maps.Clone(old.Document.Settings)
-	delete(old.Document.Settings, "management-address")
-	mesh.Assignments[slices.IndexFunc(mesh.Assignments, func(a compose.Assignment) bool { return a.Module == "broker" })].Pinned = &old
-	mesh.Assignments = append(mesh.Assignments, compose.Assignment{Module: "controller", Node: "n2"}) // cannot reach n1's loopback
-	want := []string{"mesh build broker && mesh assign broker --node n1 --set management-address=10.0.0.1 --latest && mesh deploy broker --no-build"}
-	if got := fixes(mesh); !slices.Equal(got, want) {
-		t.Errorf("fixes = %q, want %q", got, want)
+	delete(old.Document.Settings, "tls")
+	mesh.Assignments[1].Pinned = &old
+	const want = "mesh build postgres && mesh assign postgres --node n1 --set tls=on --latest && mesh deploy postgres --no-build && "
+	if got := fixes(mesh); len(got) != 1 || !strings.HasPrefix(got[0], want) {
+		t.Errorf("fixes = %q, want one that starts with %q", got, want)
 	}
 }
