@@ -23,6 +23,7 @@ func TestLongRentedMachines(t *testing.T) {
 	s.runMesh("deploy", "shop", "--replicas", "2", "-y")
 	s.run(t, "database", shop.testDatabaseBehindNAT)
 	s.run(t, "other ports stay closed", shop.testOtherPortsStayClosed)
+	s.run(t, "published ports", shop.testPublishedPorts)
 	s.run(t, "operator", shop.testRemoteOperator)
 	s.run(t, "tunnel", shop.testTunnelBehindNAT)
 	s.run(t, "explicit denial", shop.testExplicitDenial)
@@ -30,7 +31,7 @@ func TestLongRentedMachines(t *testing.T) {
 	s.run(t, "reboot", shop.testRebootWithFirewall)
 	s.run(t, "uninstall", func(s shop) {
 		s.mustRun(s.m1, "mesh-genesis", "uninstall", "--dir", "/srv/mesh", "--yes")
-		if rules := s.mustRun(s.m1, "sh", "-ec", "iptables -S; nft list tables"); strings.Contains(strings.ToUpper(rules), "MESH-") {
+		if rules := s.mustRun(s.m1, "sh", "-ec", "iptables-save; ip6tables-save; nft list tables"); strings.Contains(strings.ToUpper(rules), "MESH-") {
 			s.Errorf("Mesh's rules remain:\n%s", rules)
 		}
 	})
@@ -223,4 +224,5 @@ func (s shop) testRebootWithFirewall() {
 		_, err := post(s.transport(s.m1), shopHost+"/sql", "SELECT 1")
 		return r.Node == "m1" && err == nil
 	})
+	s.awaitReachable(s.git, "443 25565", s.m1.Address)
 }

@@ -51,3 +51,21 @@ ufw --force reset; ufw default deny incoming; ufw allow 22/tcp; ufw allow 80,443
 	}
 	return nil
 }
+
+// AddIPv6 gives a running machine an IPv6 address until its next boot, and returns it. Other machines of the lab that have one can
+// reach it. Behind NAT, the router translates it as it does [Machine.Address].
+func (m *Machine) AddIPv6(ctx context.Context) (string, error) {
+	const script = `if [ ! -e /etc/lab-nat ]; then exec ip address add $0/64 dev eth0 nodad; fi
+ip netns exec nat sh -ec "
+  ip address add $0/64 dev eth0 nodad; ip address add $1::1/64 dev inside nodad
+  sysctl -qw net.ipv6.conf.all.forwarding=1
+  ip6tables -t nat -A PREROUTING -d $0 ! -p ipv6-icmp -j DNAT --to-destination $1::5
+  ip6tables -t nat -A POSTROUTING -o eth0 -s $1::5 -j SNAT --to-source $0"
+ip address add $1::5/64 dev eth0 nodad
+ip route add fd77::/64 via $1::1`
+	public := fmt.Sprintf("fd77::%d", m.host)
+	if out, err := m.Command(ctx, "sh", "-ec", script, public, fmt.Sprintf("fd79:%d", m.host)).CombinedOutput(); err != nil {
+		return "", fmt.Errorf("add an IPv6 address to machine %s: %w\n%s", m.Name, err, out)
+	}
+	return public, nil
+}
