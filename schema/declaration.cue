@@ -272,6 +272,9 @@ package schema
 	address?: string
 	// The transport protocol. Default: `tcp`.
 	protocol?: "tcp" | "udp" @expect("\"tcp\" or \"udp\"")
+	// Accept connections only from nodes and from the addresses of `mesh network allow`. The port of a protected route and one on
+	// `${node.private-address}` are always internal. For any other, the node's firewall decides.
+	internal?: bool
 }
 
 // A container's resource limits. An absent or zero value means no limit. The scheduler reserves `memory` and `cpus` unless

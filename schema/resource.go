@@ -158,6 +158,8 @@ type Port struct {
 	Protocol  string `json:"protocol,omitempty"` // "tcp" (default) or "udp"
 	// HostSetting names the setting that supplies Host. The controller resolves it, so declarations never have it.
 	HostSetting string `json:"host-setting,omitempty"`
+	// Internal closes the port to machines outside the mesh. The controller turns it into a label, so declarations never have it.
+	Internal bool `json:"internal,omitempty"`
 }
 
 // Published returns the port number, address and protocol that the mapping occupies on the node, with

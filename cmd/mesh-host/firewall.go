@@ -30,7 +30,7 @@ func (o *options) firewallCommand() *cobra.Command {
 				}
 				return err
 			}
-			guard, err := netfilter.RestoreGuard(o.layout().State)
+			guard, err := netfilter.RestoreGuard(cmd.Context(), o.layout().State)
 			if err == nil {
 				fmt.Fprintf(cmd.OutOrStdout(), "internal ports closed by the rules in %s: %d\n", o.layout().State, len(guard.Servers))
 			}

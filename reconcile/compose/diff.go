@@ -76,6 +76,9 @@ func diffResource(old, updated *schema.Resource, before, after *schema.Declarati
 			detail = append(detail, strings.Join(causes, ", ")+" changed")
 		}
 	}
+	if access := describePortAccess(*updated); !slices.Equal(access, describePortAccess(*old)) {
+		detail = append(detail, access...)
+	}
 	change.Detail = strings.Join(detail, "; ")
 	change.Interrupts = change.Interrupts && !startsFirst(*old, *updated)
 	return change
@@ -84,7 +87,7 @@ func diffResource(old, updated *schema.Resource, before, after *schema.Declarati
 func describeNewResource(resource schema.Resource) string {
 	switch {
 	case resource.Image != "":
-		return resource.Image
+		return strings.Join(append([]string{resource.Image}, describePortAccess(resource)...), "; ")
 	case resource.Digest != "":
 		return resource.Path + " " + resource.Digest
 	}

@@ -146,6 +146,7 @@ func (e referenceExpander) expandResource(resource schema.Resource) (schema.Reso
 	}
 	blocked = cmp.Or(blocked, e.expandHostPorts(out.Ports))
 	out.Routes = e.nameRoutes(resource, out.Routes)
+	out = withPortAccess(e.module, out, resource.Ports)
 	for i := range out.Mounts {
 		out.Mounts[i].Disposable = false // omit this controller-only flag, so that changing it does not recreate the container
 	}

@@ -32,7 +32,7 @@ func diffForHost(capabilities []string, before, after *schema.Declaration) ([]ap
 			before.Resources[slices.IndexFunc(before.Resources, func(r schema.Resource) bool { return r.ID == next.ID })] = next
 		}
 	}
-	return changes, slices.Concat(compose.UnseenFileChanges(before, after), compose.StopFirstWarnings(before, after), protections)
+	return changes, slices.Concat(compose.UnseenFileChanges(before, after), compose.StopFirstWarnings(before, after), closingPortWarnings(before, after), protections)
 }
 
 // syncedDataWarnings warns of each writable directory that a host would update without protecting its data.

@@ -146,7 +146,7 @@ func (h *Host) Run(ctx context.Context) error {
 	defer cancel()
 	h.upgrader.canUpgrade.Store(h.cfg.Succession)
 	defer h.upgrader.canUpgrade.Store(false)
-	h.ports.loadPortGuard()
+	h.ports.loadPortGuard(ctx)
 	h.gate.closeGateAfterBoot()
 	h.guarded.startProtection(ctx, &wg)
 	wg.Go(func() { h.store.serveProxy(ctx) })

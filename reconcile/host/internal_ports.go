@@ -21,6 +21,7 @@ import (
 	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/protocol/portaccess"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/bootguard"
 	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
@@ -30,7 +31,7 @@ import (
 // policyFile holds the last [admission.Policy].
 const policyFile = "admission.json"
 
-// portGuard maintains the rules that close the node's internal ports. Package firewall explains the design.
+// portGuard maintains the rules that close the node's internal ports, and apply its firewall to the public ones. Package firewall explains the design.
 type portGuard struct {
 	*environment
 	firewall *firewallState
@@ -41,13 +42,15 @@ type portGuard struct {
 	forNodes atomic.Pointer[[]int] // see [firewall.Status.ForNodes]
 	rejected atomic.Bool           // the controller does not accept the node's identity
 
-	mu          sync.Mutex // serialises changes of the rules
-	servers     []firewall.Server
+	mu          sync.Mutex        // serialises changes of the rules
+	servers     []firewall.Server // internal
+	public      []firewall.Server
+	mirrorErr   error           // of the last attempt to apply the machine's firewall to the public ports
 	saved       *firewall.Guard // for the next boot
 	savedPolicy *admission.Policy
 }
 
-// publicPorts are never closed, whichever module declares them.
+// publicPorts are never closed as those of a server, and as those of an application only while nothing else listens on them.
 var publicPorts = []uint16{22, 80, 443}
 
 // internalServers returns the servers that only the mesh needs. It leaves out a published port that isForeign.
@@ -79,10 +82,33 @@ func internalServers(resources []schema.Resource, node netip.Addr, isForeign fun
 			}
 		}
 	}
+	return sortServers(servers)
+}
+
+// applicationPorts returns the ports that the resources' labels list. It leaves out an internal one that isForeign.
+func applicationPorts(resources []schema.Resource, isForeign func(firewall.Server) bool) (all portaccess.Ports) {
+	for _, r := range resources {
+		ports := portaccess.Of(r)
+		all.Public = append(all.Public, ports.Public...)
+		for _, s := range ports.Internal {
+			// On the node's network, the container's own server looks like any other program.
+			isOwn := slices.Contains(r.Networks, "host") && !isSSHOrIngress(s)
+			if isOwn || !isForeign(s) {
+				all.Internal = append(all.Internal, s)
+			}
+		}
+	}
+	return portaccess.Ports{Internal: sortServers(all.Internal), Public: sortServers(all.Public)}
+}
+
+func isSSHOrIngress(s firewall.Server) bool { return !s.UDP && slices.Contains(publicPorts, s.Port) }
+
+// sortServers also removes duplicates.
+func sortServers(servers []firewall.Server) []firewall.Server {
 	slices.SortFunc(servers, func(a, b firewall.Server) int {
-		return cmp.Or(cmp.Compare(a.Port, b.Port), a.Address.Compare(b.Address))
+		return cmp.Or(cmp.Compare(a.Port, b.Port), a.Address.Compare(b.Address), cmp.Compare(a.Protocol(), b.Protocol()))
 	})
-	return servers
+	return slices.Compact(servers)
 }
 
 // controllerServers returns the controller, if the node runs one.
@@ -101,7 +127,7 @@ func controllerServers(resources []schema.Resource, node netip.Addr) (servers []
 }
 
 func destinationOf(s firewall.Server) netfilter.Destination {
-	return netfilter.Destination{Address: s.Address, Protocol: "tcp", Number: int(s.Port)}
+	return netfilter.Destination{Address: s.Address, Protocol: s.Protocol(), Number: int(s.Port)}
 }
 
 func (l Layout) nodesChain() netfilter.Chain { return netfilter.ChainOf(l.State + " nodes") }
@@ -109,11 +135,11 @@ func (l Layout) nodesChain() netfilter.Chain { return netfilter.ChainOf(l.State 
 // OpenInternalPorts removes a host's rules for its internal ports, until a controller sends them again. The host may be running.
 func OpenInternalPorts(ctx context.Context, l Layout) error {
 	return errors.Join(os.RemoveAll(l.statePath(policyFile)), os.RemoveAll(l.statePath(firewall.StartClosedFile)),
-		netfilter.RemoveGuard(l.State), bootguard.Remove(l.Root), l.nodesChain().Remove(ctx))
+		netfilter.RemoveGuard(ctx, l.State), bootguard.Remove(l.Root), l.nodesChain().Remove(ctx))
 }
 
 // loadPortGuard restores the stored rules, in case nothing has done so during the boot.
-func (pg *portGuard) loadPortGuard() {
+func (pg *portGuard) loadPortGuard(ctx context.Context) {
 	if !pg.cfg.Succession {
 		return
 	}
@@ -124,11 +150,12 @@ func (pg *portGuard) loadPortGuard() {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		pg.log.Warn("failed to read the admitted addresses; the controller will send them again", "error", err)
 	}
-	guard, err := netfilter.RestoreGuard(pg.layout.State)
+	guard, err := netfilter.RestoreGuard(ctx, pg.layout.State)
 	if err != nil {
 		pg.log.Warn("failed to restore the rules for the internal ports", "error", err)
 	}
 	pg.servers = guard.Servers
+	pg.public = guard.Public
 	if pg.savedPolicy == nil && len(guard.Admitted) > 0 {
 		pg.policy.Store(&admission.Policy{Closed: true, Admitted: guard.Admitted})
 	}
@@ -168,27 +195,39 @@ func (pg *portGuard) guardPorts(ctx context.Context, verify bool) {
 	node, _ := netip.ParseAddr(pg.cfg.Address)
 	resources, previous := pg.node.wantedResources(), pg.servers
 	isLocalOnly := func(s firewall.Server) bool { return interfaces.IsLocalOnly(s.Address) }
-	pg.servers = slices.DeleteFunc(internalServers(resources, node, func(s firewall.Server) bool {
-		return !isLocalOnly(s) && !slices.Contains(previous, s) && (pg.engine == nil || pg.firewall.isForeignPort(ctx, destinationOf(s)))
-	}), isLocalOnly)
+	isForeign := func(s firewall.Server) bool {
+		isKnown := slices.Contains(previous, s) && !isSSHOrIngress(s)
+		return !isLocalOnly(s) && !isKnown && (pg.engine == nil || pg.firewall.isForeignPort(ctx, destinationOf(s)))
+	}
+	applications := applicationPorts(resources, isForeign)
+	applications.Internal = slices.DeleteFunc(applications.Internal, isLocalOnly)
+	applications.Public = slices.DeleteFunc(applications.Public, isLocalOnly)
+	pg.servers = sortServers(slices.DeleteFunc(slices.Concat(internalServers(resources, node, isForeign), applications.Internal), isLocalOnly))
 	if pg.node.currentDeclaration() == nil { // it may be damaged while the servers run
 		pg.servers = previous
+		applications.Public = pg.public
 	}
 	forNodes := slices.DeleteFunc(slices.Concat(pg.servers, controllerServers(resources, node)), isLocalOnly)
 
 	policy := pg.currentPolicy()
-	err = pg.enforceGuard(policy.Closed, firewall.Guard{Servers: pg.servers, Admitted: policy.Admitted, ForeignBridges: interfaces.ForeignBridges})
+	guard := firewall.Guard{Servers: pg.servers, Public: applications.Public, Admitted: policy.Admitted, ForeignBridges: interfaces.ForeignBridges}
+	if !policy.Closed { // the policy opens only Mesh's servers
+		guard.Servers = applications.Internal
+	}
+	err = pg.enforceGuard(ctx, guard, verify)
 	if verify || !slices.Equal(previous, pg.servers) {
 		pg.allowNodes(ctx, policy.Admitted, forNodes)
 	}
-	status := admission.Status{Version: policy.Version, Digest: policy.Digest(), Serves: len(forNodes) > 0}
+	status := admission.Status{Version: policy.Version, Digest: policy.Digest(), Serves: len(forNodes)+len(guard.Public) > 0}
 	if status.LocalOnly = !status.Serves && (!node.IsValid() || interfaces.IsLocalOnly(node)); !status.LocalOnly {
 		status.Addresses = interfaces.Outer[:min(len(interfaces.Outer), admission.MaxAddresses)]
 	}
 	for _, s := range pg.servers {
-		status.Ports = slices.Compact(append(status.Ports, s.Port))
+		if policy.Closed || !slices.Contains(applications.Internal, s) { // the controller reports them as open otherwise
+			status.Ports = slices.Compact(append(status.Ports, s.Port))
+		}
 	}
-	pg.setAdmissionStatus(status, errors.Join(err, pg.savePolicy()))
+	pg.setAdmissionStatus(status, errors.Join(err, pg.mirrorErr, pg.savePolicy()))
 }
 
 func (pg *portGuard) currentPolicy() admission.Policy {
@@ -222,12 +261,19 @@ func (pg *portGuard) setAdmissionStatus(status admission.Status, problem error) 
 }
 
 // enforceGuard changes the rules before it saves them, so that a full disk does not delay them.
-func (pg *portGuard) enforceGuard(closed bool, guard firewall.Guard) error {
-	switch {
-	case !closed, len(guard.Servers) == 0:
-		return pg.removeGuard()
-	case pg.cfg.LeaveFirewall:
-		return errors.Join(errors.New("leaveFirewall is set in the host's configuration"), pg.removeGuard())
+func (pg *portGuard) enforceGuard(ctx context.Context, guard firewall.Guard, verify bool) error {
+	if pg.cfg.LeaveFirewall && len(guard.Servers) > 0 {
+		return errors.Join(errors.New("leaveFirewall is set in the host's configuration"), pg.removeGuard(ctx))
+	}
+	if pg.cfg.LeaveFirewall {
+		return pg.removeGuard(ctx)
+	}
+	if !slices.Equal(guard.Public, pg.public) || (verify && len(guard.Public) > 0) || pg.mirrorErr != nil {
+		pg.public = guard.Public
+		pg.mirrorErr = netfilter.MirrorOf(pg.layout.State).Enforce(ctx, guard)
+	}
+	if len(guard.Servers)+len(guard.Public) == 0 {
+		return pg.removeGuard(ctx)
 	}
 	if err := netfilter.GuardTableOf(pg.layout.State).Enforce(guard); err != nil {
 		return err
@@ -242,9 +288,9 @@ func (pg *portGuard) enforceGuard(closed bool, guard firewall.Guard) error {
 	return nil
 }
 
-func (pg *portGuard) removeGuard() error {
+func (pg *portGuard) removeGuard(ctx context.Context) error {
 	pg.saved = nil
-	return errors.Join(netfilter.RemoveGuard(pg.layout.State), bootguard.Remove(pg.layout.Root))
+	return errors.Join(netfilter.RemoveGuard(ctx, pg.layout.State), bootguard.Remove(pg.layout.Root))
 }
 
 func (pg *portGuard) savePolicy() error {
@@ -266,7 +312,10 @@ func (pg *portGuard) allowNodes(ctx context.Context, admitted []netip.Prefix, se
 	if len(admitted) > 0 && !pg.cfg.LeaveFirewall {
 		var destinations []netfilter.Destination
 		for _, s := range servers {
-			destinations, ports = append(destinations, destinationOf(s)), append(ports, int(s.Port))
+			destinations = append(destinations, destinationOf(s))
+			if !s.UDP {
+				ports = append(ports, int(s.Port))
+			}
 		}
 		err = pg.layout.nodesChain().AllowFrom(ctx, admitted, destinations)
 	} else if previous := pg.forNodes.Load(); previous == nil || *previous != nil {

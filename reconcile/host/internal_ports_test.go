@@ -1,12 +1,12 @@
 package host
 
 import (
-	"fmt"
 	"net/netip"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
+	"github.com/mesh-control/mesh/internal/protocol/portaccess"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -21,8 +21,26 @@ func TestInternalServersExcludeSSHAndOtherPrograms(t *testing.T) {
 		{ID: "mongo/server", Env: map[string]string{databasetool.Variable: "/tool"}, Ports: []schema.Port{{Container: 22}, {Container: 2222}, {Container: 27017}}},
 		{ID: "shop/web", Ports: []schema.Port{{Container: 8080}}},
 	}, netip.MustParseAddr(node), func(s firewall.Server) bool { return s.Port == 2222 })
-	const want = "[{192.0.2.1 5432} {invalid IP 5671} {192.0.2.1 7400} {192.0.2.1 7404} {invalid IP 27017}]"
-	if got := fmt.Sprint(servers); got != want {
+	const want = "192.0.2.1:5432/tcp 5671/tcp 192.0.2.1:7400/tcp 192.0.2.1:7404/tcp 27017/tcp"
+	if got := portaccess.Format(servers...); got != want {
 		t.Errorf("servers = %s, want %s", got, want)
+	}
+}
+
+func TestApplicationPortsAreOnlyThoseThatTheControllerLabelled(t *testing.T) {
+	internal := func(servers ...firewall.Server) map[string]string {
+		return portaccess.Ports{Internal: servers}.Label(nil)
+	}
+	got := applicationPorts([]schema.Resource{
+		{ID: "earlier/web", Ports: []schema.Port{{Container: 8080}}},
+		{ID: "game/server", Labels: portaccess.Ports{Public: []firewall.Server{{Port: 27015, UDP: true}}}.Label(nil)},
+		{ID: "forge/server", Labels: internal(firewall.Server{Port: 22}, firewall.Server{Port: 7700}, firewall.Server{Port: 7700, UDP: true})},
+		{ID: "wiki/web", Networks: []string{"host"}, Labels: internal(firewall.Server{Port: 22}, firewall.Server{Port: 3000})},
+	}, func(s firewall.Server) bool { return s.Port == 22 || s.Port == 3000 })
+	if got, want := portaccess.Format(got.Internal...), "3000/tcp 7700/tcp 7700/udp"; got != want {
+		t.Errorf("internal ports = %s, want %s", got, want)
+	}
+	if got, want := portaccess.Format(got.Public...), "27015/udp"; got != want {
+		t.Errorf("public ports = %s, want %s", got, want)
 	}
 }

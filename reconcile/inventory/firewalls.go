@@ -38,7 +38,7 @@ SELECT coalesce(jsonb_object_agg(node, body->'inventory'->$1), '{}') FROM mesh.r
 }
 
 // neededPort is a port in a node's own network that other machines connect to. The ports that an engine publishes are not among
-// them, because their packets bypass the INPUT chain.
+// them, because the host lets nodes through to those.
 type neededPort struct {
 	firewall.Port
 	server string

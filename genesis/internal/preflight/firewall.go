@@ -50,7 +50,7 @@ func describeContainerPath(status firewall.Status, planned []netip.AddrPort, err
 	return okCheck("%s: containers will reach the mesh's ports", status.Tool)
 }
 
-// checkPortsForOtherMachines leaves out the ports that the engine publishes, because their packets bypass the firewall.
+// checkPortsForOtherMachines leaves out the ports that the engine publishes, because the host lets nodes through to those.
 func (t Target) checkPortsForOtherMachines(status firewall.Status, p ports.Set) []Check {
 	needed := []int{p.Controller}
 	if !t.Containers {

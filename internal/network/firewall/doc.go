@@ -16,7 +16,8 @@
 //
 // # Internal ports
 //
-// A [Guard] drops other machines' packets for the database, broker, registry, git server and providers.
+// A [Guard] drops other machines' packets for the database, broker, registry, git server and providers, and for the
+// internal ports of applications.
 //
 //   - It is an nftables table of its own, which neither Docker nor ufw rewrites. It covers both IP versions, needs no program, and is
 //     replaced atomically. DOCKER-USER would miss processes, Podman and Docker's userland proxy.
@@ -26,4 +27,10 @@
 //   - The host adds a port before it starts the server, and stores the rules for a unit that runs before the engine at boot.
 //
 // Package reconcile/internal/network/admission explains how hosts learn the addresses.
+//
+// # Public ports
+//
+// The engine forwards a published port's packets, so they never pass the input rules. The host therefore copies those rules, of iptables,
+// ip6tables and nftables, to the prerouting hook. There the kernel evaluates them for each new connection to a public port, with the
+// node's own address and port. Sending the packets through the engine's proxy instead would hide the client's address.
 package firewall

@@ -9,15 +9,25 @@ import (
 // StartClosedFile, in a host's state directory, closes the internal ports until a controller has decided. The installer creates it.
 const StartClosedFile = "start-closed"
 
-// Server is an internal TCP server of a node.
+// Server is a port on which a node listens.
 type Server struct {
 	Address netip.Addr `json:"address,omitzero"` // the zero value means all of the machine's addresses
 	Port    uint16     `json:"port"`
+	UDP     bool       `json:"udp,omitempty"`
 }
 
-// Guard specifies which machines may connect to a node's internal servers, besides the node and its containers.
+// Protocol returns "tcp" or "udp".
+func (s Server) Protocol() string {
+	if s.UDP {
+		return "udp"
+	}
+	return "tcp"
+}
+
+// Guard specifies which machines may connect to a node's servers, besides the node and its containers.
 type Guard struct {
-	Servers  []Server       `json:"servers"`
+	Servers  []Server       `json:"servers"`          // only for the admitted machines
+	Public   []Server       `json:"public,omitempty"` // also for those that the machine's own firewall accepts
 	Admitted []netip.Prefix `json:"admitted"`
 	// ForeignBridges are named like an engine's bridge, but may lead to other machines.
 	ForeignBridges []string `json:"foreignBridges,omitempty"`

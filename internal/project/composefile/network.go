@@ -103,7 +103,7 @@ func (c *containerConverter) importPorts() {
 		if !c.shouldPublish(p) {
 			continue
 		}
-		port := schema.Port{Container: int(p.Target), Address: p.HostIP}
+		port := schema.Port{Container: int(p.Target), Address: p.HostIP, Internal: p.Mode != "host" && !isLoopback(p)}
 		if protocol := strings.ToLower(p.Protocol); protocol == "udp" {
 			port.Protocol = protocol
 		} else if protocol != "tcp" {

@@ -112,16 +112,16 @@ func isLoopback(p types.ServicePortConfig) bool {
 func (c *containerConverter) shouldPublish(p types.ServicePortConfig) bool {
 	port, routes := int(p.Target), c.routes[c.service.Name]
 	switch isIngressPort := p.Published == "80" || p.Published == "443" || slices.Contains(tlsPorts, port); {
-	case c.routes == nil:
-		if isDatabasePort(c.service, port) && !isLoopback(p) {
-			c.addWarning(c.keyPath("ports"), "the database port %d is open on all of the node's addresses, whatever its firewall says; "+
-				"to keep it private, import with --routes", port)
-		}
 	case p.Mode == "host":
+	case c.routes == nil:
+		if isWebPort(c.service, p) && !isLoopback(p) {
+			c.addWarning(c.keyPath("ports"), `port %d is private; for visitors, import with --routes, or delete its "internal"`, port)
+		}
 	case p.Protocol == "tcp" && slices.ContainsFunc(routes, func(r schema.Route) bool { return r.Port == port }):
 		return false
-	case isDatabasePort(c.service, port), slices.Contains(debuggerPorts, port):
-		c.addWarning(c.keyPath("ports"), `port %d stays private, as it belongs to a database or debugger; to publish it, give it "mode: host"`, port)
+	case isDatabasePort(c.service, port), slices.Contains(debuggerPorts, port), len(routes) == 0 && isWebPort(c.service, p) && !isLoopback(p) && !isIngressPort:
+		// Even an internal port would be open to other modules, and its number would collide with theirs or with Mesh's own servers.
+		c.addWarning(c.keyPath("ports"), `port %d stays private, for the project's own services and mesh port-forward; to publish it, give it "mode: host"`, port)
 		return false
 	case isIngressPort && (len(routes) > 0 || c.isBypassedProxy(c.service)):
 		c.addWarning(c.keyPath("ports"), "port %d is not published, because the ingress serves the route over HTTPS", port)

@@ -39,6 +39,8 @@ const (
 	socketBuffer = 8 << 20
 	// statusDNAT is IPS_DST_NAT in a connection's status.
 	statusDNAT = 1 << 5
+	// directionReply is IP_CT_DIR_REPLY.
+	directionReply = 1
 )
 
 // ipFamily locates the addresses in the header of one IP version.
@@ -82,17 +84,21 @@ func matchInterface(key expr.MetaKey, pattern string) []expr.Any {
 	return matchMeta(key, name)
 }
 
-func matchPort(port uint16) []expr.Any {
-	return append(matchMeta(expr.MetaKeyL4PROTO, []byte{unix.IPPROTO_TCP}),
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2}, equals(binaryutil.BigEndian.PutUint16(port)))
+func matchPort(s firewall.Server) []expr.Any {
+	protocol := byte(unix.IPPROTO_TCP)
+	if s.UDP {
+		protocol = unix.IPPROTO_UDP
+	}
+	return append(matchMeta(expr.MetaKeyL4PROTO, []byte{protocol}),
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2}, equals(binaryutil.BigEndian.PutUint16(s.Port)))
 }
 
 func matchServer(s firewall.Server) []expr.Any {
 	if !s.Address.IsValid() {
-		return append(matchPort(s.Port), &expr.Fib{Register: 1, FlagDADDR: true, ResultADDRTYPE: true}, equals(binaryutil.NativeEndian.PutUint32(unix.RTN_LOCAL)))
+		return append(matchPort(s), &expr.Fib{Register: 1, FlagDADDR: true, ResultADDRTYPE: true}, equals(binaryutil.NativeEndian.PutUint32(unix.RTN_LOCAL)))
 	}
 	f := familyOf(s.Address)
-	return append(slices.Concat(matchPort(s.Port), f.loadAddress(f.destination)), equals(s.Address.AsSlice()))
+	return append(slices.Concat(matchPort(s), f.loadAddress(f.destination)), equals(s.Address.AsSlice()))
 }
 
 type guardChain struct {
@@ -116,6 +122,8 @@ func (t GuardTable) chains(g firewall.Guard) []*guardChain {
 	admit, direct := newChain(admitChain, nil), newChain("direct", nil)
 	prerouting, forward := newChain("prerouting", nftables.ChainHookPrerouting), newChain("forward", nftables.ChainHookForward)
 	admit.add(matchInterface(expr.MetaKeyIIFNAME, "lo"), expr.VerdictAccept, "")
+	// An outgoing connection can have a guarded number as its source port.
+	admit.add([]expr.Any{&expr.Ct{Register: 1, Key: expr.CtKeyDIRECTION}, equals([]byte{directionReply})}, expr.VerdictAccept, "")
 	for _, f := range []ipFamily{ipv4, ipv6} {
 		admit.add(append(f.loadAddress(f.source), &expr.Lookup{SourceRegister: 1, SetName: f.set}), expr.VerdictAccept, "")
 	}
@@ -135,7 +143,7 @@ func (t GuardTable) chains(g firewall.Guard) []*guardChain {
 	admit.add([]expr.Any{&expr.Counter{}}, expr.VerdictDrop, "")
 	for _, s := range g.Servers {
 		prerouting.add(matchServer(s), expr.VerdictGoto, admitChain)
-		direct.add(matchPort(s.Port), expr.VerdictGoto, admitChain)
+		direct.add(matchPort(s), expr.VerdictGoto, admitChain)
 	}
 	return []*guardChain{admit, direct, prerouting, forward}
 }
@@ -168,8 +176,11 @@ func dialNFTables() (*nftables.Conn, error) {
 	}))
 }
 
-// Enforce replaces the table atomically, unless it already has the guard's rules.
+// Enforce replaces the table atomically, unless it already has the guard's rules. A guard without internal servers needs no table.
 func (t GuardTable) Enforce(g firewall.Guard) error {
+	if len(g.Servers) == 0 {
+		return t.Remove()
+	}
 	conn, err := dialNFTables()
 	if err == nil {
 		err = errors.Join(t.replace(conn, g), conn.CloseLasting())

@@ -1,6 +1,7 @@
 package netfilter
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,7 +18,7 @@ func guardFile(state string) string { return filepath.Join(state, "firewall.json
 func SaveGuard(state string, g firewall.Guard) error { return files.WriteJSON(guardFile(state), g) }
 
 // RestoreGuard enforces and returns the stored guard. It does nothing if there is none.
-func RestoreGuard(state string) (g firewall.Guard, _ error) {
+func RestoreGuard(ctx context.Context, state string) (g firewall.Guard, _ error) {
 	err := files.ReadJSON(guardFile(state), &g)
 	if errors.Is(err, fs.ErrNotExist) {
 		return g, nil
@@ -25,10 +26,19 @@ func RestoreGuard(state string) (g firewall.Guard, _ error) {
 	if err != nil {
 		return firewall.Guard{}, fmt.Errorf("read the rules for the internal ports: %w", err)
 	}
-	return g, GuardTableOf(state).Enforce(g)
+	closeErr := GuardTableOf(state).Enforce(g)
+	if len(g.Public) == 0 {
+		return g, closeErr
+	}
+	return g, errors.Join(closeErr, MirrorOf(state).Enforce(ctx, g))
 }
 
-// RemoveGuard deletes the stored guard and its table.
-func RemoveGuard(state string) error {
+// RemoveGuard deletes the stored guard and its rules.
+func RemoveGuard(ctx context.Context, state string) error {
+	if _, err := os.Stat(guardFile(state)); err == nil { // a host without a guard calls this often, and must not run iptables each time
+		if err := MirrorOf(state).Enforce(ctx, firewall.Guard{}); err != nil {
+			return err
+		}
+	}
 	return errors.Join(os.RemoveAll(guardFile(state)), GuardTableOf(state).Remove())
 }

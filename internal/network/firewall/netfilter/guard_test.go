@@ -102,7 +102,7 @@ func TestGuardAdmitsOnlyListedMachinesAndContainers(t *testing.T) {
 			guard.Admitted = append(guard.Admitted, netip.MustParsePrefix(network))
 		}
 		server.call(func() error { return SaveGuard(state, guard) })
-		server.call(func() error { _, err := RestoreGuard(state); return err })
+		server.call(func() error { _, err := RestoreGuard(t.Context(), state); return err })
 	}
 	admit("10.0.1.0/31", "10.0.1.3/32", "fd00:1::3/128", "255.255.255.255/32")
 	other.wantReach(false, internal...)
@@ -126,7 +126,7 @@ func TestGuardAdmitsOnlyListedMachinesAndContainers(t *testing.T) {
 	admit("10.0.1.2/32", "fd00::/16")
 	other.wantReach(true, internal...)
 	lan.wantReach(false, "10.0.1.1:5671")
-	server.call(func() error { return RemoveGuard(state) })
-	server.call(func() error { _, err := RestoreGuard(state); return err })
+	server.call(func() error { return RemoveGuard(t.Context(), state) })
+	server.call(func() error { _, err := RestoreGuard(t.Context(), state); return err })
 	lan.wantReach(true, "10.0.1.1:5671")
 }

@@ -21,11 +21,16 @@ import (
 // commandTimeout includes the wait for another program's lock on the rules.
 const commandTimeout = 10 * time.Second
 
+// run runs one of the programs of iptables.
 func run(ctx context.Context, input, program string, args ...string) (string, error) {
+	return execute(ctx, input, program, append([]string{"--wait"}, args...)...)
+}
+
+func execute(ctx context.Context, input, program string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, program, append([]string{"--wait"}, args...)...)
+	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &stderr
 	out, err := cmd.Output()
 	if err != nil {

@@ -23,8 +23,7 @@ func Read(ctx context.Context) *firewall.Status {
 	case native != nil && native.Table.Name == "firewalld":
 		s.Tool = firewall.Firewalld
 	case native != nil:
-		family := map[nftables.TableFamily]string{nftables.TableFamilyINet: "inet", nftables.TableFamilyIPv4: "ip"}[native.Table.Family]
-		s.Tool, s.Chain = firewall.NFTables, family+" "+native.Table.Name+" "+native.Name
+		s.Tool, s.Chain = firewall.NFTables, familyNames[native.Table.Family]+" "+native.Table.Name+" "+native.Name
 	case len(t.chains["ufw-before-input"]) > 0:
 		s.Tool = firewall.UFW
 	}
@@ -55,9 +54,7 @@ func readNativeChains() (denying *nftables.Chain, found bool) {
 	}
 	chains, _ := conn.ListChains() // the kernel may lack nftables
 	for _, c := range chains {
-		isInput := c.Hooknum != nil && *c.Hooknum == *nftables.ChainHookInput && c.Type == nftables.ChainTypeFilter
-		isNative := c.Table.Family == nftables.TableFamilyINet || (c.Table.Family == nftables.TableFamilyIPv4 && c.Name != "INPUT")
-		if !isInput || !isNative {
+		if !isNativeInput(c) || c.Table.Family == nftables.TableFamilyIPv6 {
 			continue
 		}
 		found = true

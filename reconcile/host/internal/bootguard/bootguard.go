@@ -20,7 +20,7 @@ func paths(root string) (unit, link string) {
 	return "/etc/systemd/system/" + name, "/etc/systemd/system/multi-user.target.wants/" + name
 }
 
-// render orders the unit after nftables.service, which flushes every table. The engine starts even if the unit fails.
+// render orders the unit after the firewalls, whose rules it copies, and which may flush every table. The engine starts even if the unit fails.
 func render(program, root string) string {
 	quote := func(word string) string {
 		return strings.NewReplacer("$", "$$", "%", "%%").Replace(strconv.Quote(word))
@@ -28,7 +28,7 @@ func render(program, root string) string {
 	return `# Written by mesh-host, and removed by mesh-host stop --services.
 [Unit]
 Description=Closes the internal ports of Mesh to other machines
-After=nftables.service firewalld.service
+After=nftables.service firewalld.service ufw.service netfilter-persistent.service iptables.service ip6tables.service
 Before=docker.service podman-restart.service
 RequiresMountsFor=` + quote(program) + `
 

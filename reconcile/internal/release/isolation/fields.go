@@ -38,7 +38,7 @@ var fieldRules = map[reflect.Type]map[string]string{
 	reflect.TypeFor[schema.Procfile]():      {free: "file main before skip"},
 	reflect.TypeFor[schema.BuiltCompose]():  {free: "env-files"},
 	reflect.TypeFor[schema.Mount]():         {free: "volume target read-only disposable", HostPaths: "source create"},
-	reflect.TypeFor[schema.Port]():          {free: "container host host-setting address protocol"},
+	reflect.TypeFor[schema.Port]():          {free: "container host host-setting address protocol internal"},
 	reflect.TypeFor[schema.Sandbox]():       {free: "warm"},
 	reflect.TypeFor[schema.Limits]():        {free: "memory cpus pids"},
 	reflect.TypeFor[schema.Health]():        {free: "http status tcp exec interval window timeout path port disable restart-after"},

@@ -61,7 +61,11 @@ func (c Change) composeResources() (resources []schema.Resource) {
 		r.Secrets, r.ExpandCommand = nil, false
 		if i := slices.IndexFunc(c.Previous.Resources, func(p schema.Resource) bool { return p.ID == r.ID }); i >= 0 {
 			previous := c.Previous.Resources[i]
-			r.Ports = slices.DeleteFunc(slices.Clone(r.Ports), func(p schema.Port) bool { return slices.Contains(previous.Ports, p) })
+			r.Ports = slices.DeleteFunc(slices.Clone(r.Ports), func(p schema.Port) bool {
+				public := p // making a port internal needs no grant
+				public.Internal = false
+				return slices.Contains(previous.Ports, p) || slices.Contains(previous.Ports, public)
+			})
 			if maps.Equal(r.Labels, previous.Labels) && !slices.ContainsFunc(slices.Collect(maps.Values(r.Labels)), hasReference) {
 				r.Labels = nil
 			}
