@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
@@ -69,6 +70,9 @@ func TestUpgradeFromThePackagesOfVersion5(t *testing.T) {
 	m.checkApplicationResponds()
 
 	t.Log(m.shell("mesh-genesis upgrade --dir /srv/mesh --apply --all"))
+	if out := m.shell("mesh deploy hello --keep-build --yes 2>&1"); !strings.Contains(out, "port 8080/tcp of hello/server closes if") {
+		t.Errorf("the first deploy after the upgrade printed:\n%s\nwant it to name the port that now obeys the firewall", out)
+	}
 	t.Log(m.shell("mesh behind --exit-code"))
 	m.releaseNewCommit()
 }

@@ -43,6 +43,8 @@ cp "$file" copy; printf damaged | dd of=copy bs=1 seek=1000000 conv=notrunc stat
 	second.runDocumented(installPage, downloadCommand+" | sh -s -- --host")
 	t.Log(second.shell(first.shell("mesh node invite n2 2>/dev/null")))
 
+	first.shell("ufw allow 8080/tcp")
+	second.shell("ufw allow 8080/tcp")
 	first.addRepository("examples/web")
 	t.Log(first.shell("mesh deploy web --replicas 2 --yes"))
 	for i, want := range []string{"visit 1 on n1", "visit 2 on n2"} {
