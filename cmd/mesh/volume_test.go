@@ -51,6 +51,7 @@ func TestLongVolumeIsListedUntilRemoved(t *testing.T) {
 	c.Hold(builtResult("app", "2", func(m *schema.Manifest) {
 		m.Resources = []schema.Resource{{ID: "web", Type: schema.TypeContainer, Image: c.image, Entrypoint: []string{"/none"}, Networks: []string{"host"}}}
 	}))
+	c.run("volume", "discard", "app/web", "/data").wantExit(exitDone)
 	c.run("push", "n2", "--whole", "-y").wantExit(exitPartly).wantStdout("app/web loses its mount at /data", "rolled-back")
 	c.run("why", "app", "n2").wantStdout("n2 runs sha256:" + cli.ShortID(good))
 	c.run("plan").wantStdout("app is held back: its new version failed before")

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/projectdir"
+	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -17,8 +19,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// emptyStorageWarnings warns if a push would start a container without its existing data. That happens when
-// its volume or directory was renamed, or when the data is on another node.
+// emptyStorageWarnings names the data that a push leaves behind, because a mount has changed or the data is on another node.
+// [CheckVolumes] and [inventory.NewReplica.Check] refuse that until an operator has accepted it.
 func (p *pushPlanner) emptyStorageWarnings(ctx context.Context, last Pushed, before, after *schema.Declaration) ([]api.PlanWarning, error) {
 	manifests, err := inventory.Documents(ctx, p.q, slices.Collect(maps.Values(after.Modules)))
 	if err != nil {
@@ -104,7 +106,8 @@ func (s moduleStorageChange) isMountDisposable(containerID string, mountIndex in
 // Data is hidden when a writable mount switches to a new volume or path.
 func (s moduleStorageChange) replacedStorageWarning(containerID string, mount schema.Mount) string {
 	here := func(v api.Volume) bool { return v.Node == s.after.Node && v.Module == s.module }
-	if moduleHasMount(s.before, s.module, mount) || s.describeMatchingVolume(func(v api.Volume) bool { return here(v) && v.HasName(mount.Volume) }) != "" {
+	exists := func(v api.Volume) bool { return here(v) && v.HasName(projectdir.NameOf(s.module, mount)) }
+	if moduleHasMount(s.before, s.module, mount) || slices.ContainsFunc(s.volumes, exists) {
 		return ""
 	}
 	old := s.describeMatchingVolume(func(v api.Volume) bool {
@@ -165,9 +168,10 @@ func (s moduleStorageChange) removedVolumeWarnings(container schema.Resource) []
 	for _, oldMount := range resourceByID(s.before, container.ID).Mounts {
 		replaced := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return m.Target == oldMount.Target || m.Volume == oldMount.Volume })
 		renamed := slices.ContainsFunc(s.volumes, func(v api.Volume) bool {
-			mounted := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return v.HasName(m.Volume) })
+			mounted := slices.ContainsFunc(container.Mounts, func(m schema.Mount) bool { return v.HasName(projectdir.NameOf(s.module, m)) })
+			id, target := path.Base(container.ID), path.Clean(oldMount.Target)
 			return v.Node == s.after.Node && v.Module == s.module && v.HasName(oldMount.Volume) &&
-				(mounted || v.HasName(path.Base(container.ID)+":"+path.Clean(oldMount.Target)))
+				(mounted || v.HasName(id+":"+target) || v.HasName(written.VolumeName(id, target)))
 		})
 		if oldMount.Volume != "" && !oldMount.ReadOnly && !replaced && !renamed {
 			messages = append(messages, fmt.Sprintf("%s loses its mount at %s; the existing data stays in volume %s/%s",

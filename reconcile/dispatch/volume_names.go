@@ -2,19 +2,23 @@ package dispatch
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/protocol/projectdir"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
-// volumeName matches the volume of a mount, or a container's ID with a kept path or the path of an image's VOLUME.
-var volumeName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,62}((:kept)?:/\PC{0,1000})?$`)
+// volumeName matches the volume of a mount, a container's ID with a kept path or the path of an image's VOLUME, or a project directory.
+var volumeName = regexp.MustCompile(`^([A-Za-z0-9][\w.-]{0,62}((:kept)?:/\PC{0,1000})?|\./\PC{1,200})$`)
 
 func createVolume(ctx context.Context, c *extension.MethodContext, in api.VolumeCreateIn) (api.CommandsOut, error) {
 	return nameVolume(ctx, c, in.Node, command.NameVolumeIn{Module: in.Module, Name: in.Name})
@@ -33,7 +37,7 @@ func nameVolume(ctx context.Context, c *extension.MethodContext, node string, in
 	if in.Module == "" || !volumeName.MatchString(in.Name) {
 		return out, &api.Error{
 			Code: api.CodeInvalidInput, Message: fmt.Sprintf("%.100q is not a volume of a module", in.Module+"/"+in.Name),
-			Remedy: "use at most 63 letters, digits, dashes, dots and underscores, or CONTAINER:/PATH for an image's VOLUME",
+			Remedy: "use at most 63 letters, digits, dashes, dots and underscores, CONTAINER:/PATH for an image's VOLUME, or ./DIRECTORY",
 		}
 	}
 	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
@@ -41,6 +45,9 @@ func nameVolume(ctx context.Context, c *extension.MethodContext, node string, in
 	}
 	list, err := listVolumes(ctx, c, api.VolumeListIn{Module: in.Module, Node: node})
 	if err != nil {
+		return out, err
+	}
+	if list.Volumes, err = withDirectories(ctx, c.Tx, list.Volumes, in.Module, node); err != nil {
 		return out, err
 	}
 	payloads, found := map[string]any{}, false
@@ -74,4 +81,23 @@ func nameVolume(ctx context.Context, c *extension.MethodContext, node string, in
 		return out, inventory.KeepPathOfVolume(ctx, c.Context, c.Tx, in.Module, in.Name)
 	}
 	return enqueueCommandPerNode(ctx, c, command.NameVolume, 0, payloads)
+}
+
+// withDirectories adds to a module's volumes the project directories that are not names of one. node may be empty.
+func withDirectories(ctx context.Context, q extension.Queryer, volumes []api.Volume, module, node string) ([]api.Volume, error) {
+	reported, err := store.Value[map[string]json.RawMessage](ctx, q, "list the project directories of "+module, `
+SELECT jsonb_object_agg(node, list) FROM mesh.reports, jsonb_extract_path(body, 'inventory', $2) list WHERE $1 IN ('', node) AND list IS NOT NULL`,
+		node, projectdir.InventoryKey)
+	if err != nil {
+		return nil, err
+	}
+	for node, list := range reported {
+		for _, dir := range projectdir.Reported(list, module) {
+			name := projectdir.Name(module, dir)
+			if name != "" && !slices.ContainsFunc(volumes, func(v api.Volume) bool { return v.Node == node && v.HasName(name) }) {
+				volumes = append(volumes, api.Volume{Node: node, Volume: schema.Volume{Module: module, Name: name}})
+			}
+		}
+	}
+	return volumes, nil
 }

@@ -110,6 +110,9 @@ func hostsSharePaths(ctx context.Context, q extension.Queryer, module string) (s
 }
 
 func checkPathRule(container schema.Resource, rule api.PathRule) error {
+	if !rule.Keep && container.HasMountAt(rule.Path) { // it lets a deploy remove the mount
+		return written.CheckPath(rule.Path)
+	}
 	for _, m := range container.Mounts {
 		if subpath.Within(rule.Path, m.Target) {
 			return fmt.Errorf("%s is in the mount at %s, which module.json or the Compose file specifies", rule.Path, m.Target)

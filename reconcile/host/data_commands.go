@@ -32,6 +32,9 @@ func (dc *dataCommands) handleNameVolume(ctx context.Context, order command.Orde
 	if err := command.Decode(order.Payload, &in); err != nil {
 		return nil, err
 	}
+	if strings.Contains(in.Module, "/") || strings.Trim(in.Module, ".") == "" {
+		return nil, command.Refuse(command.Refused, "%q is not the name of a module", in.Module)
+	}
 	if dc.engine == nil {
 		return nil, command.Refuse(command.NotRunning, "node %s has no container engine", dc.cfg.Node)
 	}
@@ -41,11 +44,15 @@ func (dc *dataCommands) handleNameVolume(ctx context.Context, order command.Orde
 	}
 	defer done()
 	defer dc.statuses.refreshModule(ctx, in.Module, nil, false)
-	if in.Existing == "" {
-		_, err := dc.volumeStore.ensureVolume(ctx, in.Module, in.Name)
+	if in.Existing != "" {
+		return nil, dc.volumeStore.addVolumeName(ctx, in)
+	}
+	if dir := dc.volumeStore.directories().locate(in.Module, in.Name); dir != "" {
+		_, err = files.MakeDirectory(dir, "", "")
 		return nil, err
 	}
-	return nil, dc.volumeStore.addVolumeName(ctx, in)
+	_, err = dc.volumeStore.ensureVolume(ctx, in.Module, in.Name)
+	return nil, err
 }
 
 func (dc *dataCommands) handleRemoveVolume(ctx context.Context, order command.Order) (any, error) {

@@ -73,6 +73,9 @@ func (f *containerFactory) startFileHandover(ctx context.Context, p *modulePlan,
 	if err := f.written.storeCarriedFiles(ctx, p, p.withoutStoredVolumes(t.old), stop); err != nil {
 		return nil, err
 	}
+	if err := (directoryHandover{t}).prepare(ctx); err != nil {
+		return nil, err
+	}
 	if len(kept) == 0 {
 		return t, nil
 	}

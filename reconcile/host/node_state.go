@@ -31,6 +31,7 @@ type nodeState struct {
 	unsaved       *unsavedDeclaration // newer than declaration; usually nil
 	modules       moduleRecords
 	surveyed      bool            // the containers of all modules have been listed
+	directories   []string        // project directories for the next report
 	volumes       []schema.Volume // volumes for the next report; nil if they could not be listed
 	volumesListed time.Time
 	changes       int64 // counts the changes of state

@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/clock"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/errorrate"
+	"github.com/mesh-control/mesh/internal/protocol/projectdir"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
 	"github.com/mesh-control/mesh/schema"
@@ -76,6 +77,9 @@ func (rp *reporter) report(ctx context.Context) schema.Report {
 	setInventory(&r, schema.InventoryDevices, devices)
 	setInventory(&r, schema.InventoryCapacity, capacity.Capacity)
 	setInventory(&r, schema.InventoryUsage, used)
+	if len(rp.node.directories) > 0 {
+		setInventory(&r, projectdir.InventoryKey, rp.node.directories)
+	}
 	if rp.node.volumes != nil {
 		setInventory(&r, schema.InventoryVolumes, rp.node.volumes)
 	}

@@ -153,13 +153,15 @@ func (s *surveyor) refreshVolumes(ctx context.Context, after *containerListing) 
 	if after.err == nil && surveyed { // before a survey, the volumes of other modules would seem unused
 		volumes = s.volumeStore.volumesForReport(ctx, containers)
 	}
+	directories := s.volumeStore.directories().list()
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	if ctx.Err() != nil || started.Before(s.node.volumesListed) {
 		return
 	}
 	s.node.volumesListed = started
-	if !reflect.DeepEqual(s.node.volumes, volumes) {
+	if !reflect.DeepEqual(s.node.volumes, volumes) || !slices.Equal(s.node.directories, directories) {
+		s.node.directories = directories
 		s.node.volumes = volumes
 		trySignal(s.reportDue)
 	}

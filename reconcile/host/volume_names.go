@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/projectdir"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
@@ -19,6 +21,9 @@ import (
 // container loses no write, and a rollback across the rename mounts the same data.
 
 func (vs *volumeStore) addVolumeName(ctx context.Context, in command.NameVolumeIn) error {
+	if err := vs.bindDirectory(ctx, in.Module, in.Existing); err != nil {
+		return err
+	}
 	volumes, err := vs.listVolumes(ctx, nil)
 	if err != nil {
 		return err
@@ -35,6 +40,9 @@ func (vs *volumeStore) addVolumeName(ctx context.Context, in command.NameVolumeI
 	}
 	if engineName == "" {
 		return command.Refuse(command.NotRunning, "module %s has no volume %s on node %s", in.Module, in.Existing, vs.cfg.Node)
+	}
+	if err := vs.directories().link(in.Name, volumes[engineName]); err != nil {
+		return err
 	}
 	if err := vs.adopted.lastMounted.updateAndSaveNames(func(names map[string]string) { names[engineName] = volumes[engineName].Name }); err != nil {
 		return err
@@ -75,7 +83,11 @@ func (vs *volumeStore) mountedVolumeName(engineName string, containers []engine.
 	for _, c := range containers {
 		working := vs.releases.findResource(c.Resource())
 		for _, m := range c.Mounts {
-			if m.Volume != engineName || working.Spec != c.Labels[engine.LabelSpec] {
+			if working.Spec != c.Labels[engine.LabelSpec] {
+				continue
+			}
+			if m.Volume != engineName {
+				name = max(name, vs.mountedDirectoryName(engineName, working.Resource, m.Target))
 				continue
 			}
 			own := imageVolumeName(c.Resource(), m.Target)
@@ -96,6 +108,17 @@ func (vs *volumeStore) mountedVolumeName(engineName string, containers []engine.
 		}
 	}
 	return name
+}
+
+// mountedDirectoryName returns the name of the project directory through which r gets a volume at target, or "".
+func (vs *volumeStore) mountedDirectoryName(engineName string, r schema.Resource, target string) string {
+	module := schema.ModuleOf(r.ID)
+	for _, m := range r.Mounts {
+		if name := projectdir.Name(module, m.Source); name != "" && path.Clean(m.Target) == target && vs.adopted.all()[module+"/"+name] == engineName {
+			return name
+		}
+	}
+	return ""
 }
 
 // forget drops all names of a deleted volume.

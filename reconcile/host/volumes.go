@@ -166,7 +166,7 @@ func (vs *volumeStore) listVolumes(ctx context.Context, containers []engine.Cont
 			v.Resource, v.Target = v.Module+"/"+id, target
 		}
 		v.InUse = slices.ContainsFunc(containers, func(c engine.Container) bool {
-			return slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Volume == found.Name })
+			return slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Volume == found.Name || vs.directories().isMounted(v, m) })
 		})
 		volumes[found.Name] = v
 	}
@@ -209,6 +209,9 @@ func (vs *volumeStore) deleteVolume(ctx context.Context, engineName string, v sc
 	vs.locks.volumes.Lock()
 	defer vs.locks.volumes.Unlock()
 	if err := errors.Join(vs.engine.ReleaseVolume(ctx, engineName), vs.engine.RemoveVolume(ctx, engineName)); err != nil {
+		return err
+	}
+	if err := vs.directories().remove(v); err != nil {
 		return err
 	}
 	vs.log.Info("volume removed", "module", v.Module, "volume", v.Name)

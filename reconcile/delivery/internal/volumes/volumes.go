@@ -1,4 +1,5 @@
-// Package volumes finds the volumes whose data a new version of a module would no longer see.
+// Package volumes finds the volumes whose data a new version of a module would no longer see. A project directory counts as a
+// volume, by a name such as "./data".
 package volumes
 
 import (
@@ -6,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/projectdir"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -105,8 +107,8 @@ func (v Version) mounts(existing []schema.Volume, earlier []Mount) (all []Mount)
 	for _, r := range v.Manifest.Resources {
 		repository, digest, _ := strings.Cut(r.Image, "@")
 		for _, m := range r.Mounts {
-			if m.Volume != "" {
-				all = append(all, Mount{r.ID, m.Volume, path.Clean(m.Target), digest, !m.ReadOnly && !m.Disposable})
+			if name := projectdir.NameOf(v.Manifest.Module, m); name != "" {
+				all = append(all, Mount{r.ID, name, path.Clean(m.Target), digest, !m.ReadOnly && !m.Disposable})
 			}
 		}
 		facts, known := v.Images[path.Base(repository)]

@@ -85,8 +85,20 @@ func syncDirectory(from, to string) error {
 	return files.WriteJSON(records+".data", data)
 }
 
-// recordsOf returns the common prefix of a directory's record files.
+// recordsOf returns the common prefix of a directory's record files. A link without records of its own uses those of its
+// target, so that a renamed directory keeps its records.
 func recordsOf(dir string) string {
+	own := recordsBeside(dir)
+	if _, err := os.Lstat(own + ".synced"); err == nil {
+		return own
+	}
+	if target, err := os.Readlink(dir); err == nil && filepath.IsAbs(target) {
+		return recordsBeside(target)
+	}
+	return own
+}
+
+func recordsBeside(dir string) string {
 	dir = filepath.Clean(dir)
 	return filepath.Join(filepath.Dir(dir), "."+filepath.Base(dir))
 }

@@ -166,18 +166,17 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 }
 
 func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
-	volumes := reportedVolumes(p.last[node].Report, p.Module)
-	if len(volumes) == 0 { // saves a query for each replica
-		return p.checkKeptBeforeJobs(node), nil
-	}
 	blocked, warnings, err := delivery.CheckVolumes(ctx, q, p.last[node], p.Module, p.Targets[node].state().Modules[p.Module])
 	if err != nil {
 		return nil, err
 	}
+	if p.Kind == api.ReleaseRollback { // one to the newest build has no pin to show it
+		blocked = nil
+	}
 	if blocked = cmp.Or(blocked, p.checkKeptBeforeJobs(node)); blocked != nil {
 		return blocked, nil
 	}
-	blocked, err = p.checkKeptVolumes(ctx, q, node, volumes)
+	blocked, err = p.checkKeptVolumes(ctx, q, node, reportedVolumes(p.last[node].Report, p.Module))
 	if blocked == nil {
 		p.Warnings = distinct(append(p.Warnings, warnings...))
 	}

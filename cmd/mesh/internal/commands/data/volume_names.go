@@ -23,8 +23,8 @@ func volumeRenameCommand(a *cli.App) *cobra.Command {
 		Short: "Add a name to a volume, so that a release that mounts the new name keeps the data",
 		Long: "Add a name to a volume, so that a release that mounts the new name keeps the data. Nothing is copied or\n" +
 			"stopped. The old name keeps working, so a rollback gets the same data.\n\n" +
-			"The volume for an image's VOLUME is named CONTAINER:/PATH.",
-		Example: "  mesh volume rename notes/pages content\n  mesh volume rename shop/db:/data cache:/data",
+			"The volume for an image's VOLUME is named CONTAINER:/PATH, and a directory of a Compose project ./PATH.",
+		Example: "  mesh volume rename notes/pages content\n  mesh volume rename shop/db:/data cache:/data\n  mesh volume rename shop/./data ./storage",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if in.Module, in.Name, err = parseVolume(args[0]); err != nil {
