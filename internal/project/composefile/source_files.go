@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -12,13 +11,14 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/mesh-control/mesh/internal/project/sopsfile"
+	"github.com/mesh-control/mesh/internal/protocol/projectdir"
 	"github.com/mesh-control/mesh/internal/textfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // The functions in this file convert a service's uses of files for [Expand]. What the commit lacks comes from the config.
 
-func projectDirectory(module string) string { return "/var/lib/mesh/" + module + "/project" }
+func projectDirectory(module string) string { return projectdir.Root(module) }
 
 func (c *containerConverter) expandEnvironment() {
 	s, env := c.source, map[string]string{}
@@ -158,9 +158,8 @@ func looksLikeSettings(name string) bool {
 	return base == ".env" || strings.HasPrefix(base, ".env.") || (isKnown && base != extension)
 }
 
-// expandBind converts a bind mount. Unlike in an import, no persistent directory is inside another: a container could put a
-// symbolic link there, and so make the engine mount any path of the node without a grant.
-func (c *containerConverter) expandBind(v types.ServiceVolumeConfig) {
+// expandBind converts v, which is one of mounts. Unlike in an import, no persistent directory is inside another; see package projectdir.
+func (c *containerConverter) expandBind(v types.ServiceVolumeConfig, mounts []mount) {
 	s, m := c.source, schema.Mount{Target: v.Target, ReadOnly: v.ReadOnly}
 	source, visible := s.resolve(v.Source)
 	relative, _ := s.relativePath(source)
@@ -187,6 +186,7 @@ func (c *containerConverter) expandBind(v types.ServiceVolumeConfig) {
 	case !exists && looksLikeSettings(source):
 		file.Content = c.requireFile(c.keyPath("volumes"), relative, source)
 	case isFile && !v.ReadOnly && c.looksLikeData(source, size, v.Target):
+		c.checkFileIsShared(source)
 		m.Source = c.addFlatDirectory(path.Dir(source), "-files") + "/" + schema.Escape(path.Base(source))
 	case isFile && size <= schema.MaxContainerFile:
 		if file.Source = relative; mode&0o100 != 0 {
@@ -194,11 +194,7 @@ func (c *containerConverter) expandBind(v types.ServiceVolumeConfig) {
 		}
 	case isFile:
 		m.Source = c.addArchiveResource(path.Dir(source), nil) + "/" + schema.Escape(path.Base(source))
-	case v.ReadOnly && c.lacksMountPoint(v, source):
-		m.Source, m.ReadOnly = c.addFlatDirectory(source, ""), false
-		c.addWarning(c.keyPath("volumes"), "%s is mounted writable, because the commit lacks a directory that is mounted inside it; commit a .gitkeep there",
-			relative)
-	case v.ReadOnly && s.hasContent(source) && !slices.Contains(c.writtenSources(), source):
+	case v.ReadOnly && s.hasContent(source) && !c.isWritten(source) && !c.lacksMountPoint(v, source, mounts):
 		m.Source = c.addArchiveResource(source, nil)
 	default:
 		m.Source = c.addFlatDirectory(source, "")
@@ -209,11 +205,6 @@ func (c *containerConverter) expandBind(v types.ServiceVolumeConfig) {
 		return
 	}
 	c.resource.Mounts = append(c.resource.Mounts, m)
-	for _, written := range c.writtenSources() {
-		if visible && strings.HasPrefix(source, written+"/") {
-			c.addWarning(c.keyPath("volumes"), "%s does not get the writes to the mount of %s, which contains it; to share files, use a named volume", relative, written)
-		}
-	}
 }
 
 // looksLikeData reports whether writes to a committed file must persist. Authors often omit ":ro" on settings.
@@ -226,8 +217,9 @@ func (c *converter) looksLikeData(source string, size int64, target string) bool
 	return bytes.IndexByte(content, 0) >= 0
 }
 
-func (c *containerConverter) lacksMountPoint(outer types.ServiceVolumeConfig, source string) bool {
-	return slices.ContainsFunc(c.service.Volumes, func(inner types.ServiceVolumeConfig) bool {
+// lacksMountPoint reports whether the host must create a target inside outer, which it cannot in an archive.
+func (c *containerConverter) lacksMountPoint(outer types.ServiceVolumeConfig, source string, mounts []mount) bool {
+	return slices.ContainsFunc(mounts, func(inner mount) bool {
 		below, nested := strings.CutPrefix(inner.Target, outer.Target+"/")
 		if !nested {
 			return false
@@ -256,22 +248,27 @@ func (c *converter) writtenSources() []string {
 // path on the node. The suffix keeps the directories whose files are mounted apart from those that are mounted whole.
 func (c *containerConverter) addFlatDirectory(dir, suffix string) string {
 	relative, _ := c.source.relativePath(dir)
-	name := url.PathEscape(relative)
-	if strings.Trim(name, ".") == "" {
-		name = strings.ReplaceAll(name, ".", "%2E")
-	}
-	r := schema.Resource{Type: schema.TypeDirectory, Path: projectDirectory(c.Name) + suffix + "/" + name}
+	r := schema.Resource{Type: schema.TypeDirectory, Path: projectDirectory(c.Name) + suffix + "/" + projectdir.Base(relative)}
 	r.ID = c.ids.uniqueName("directory "+r.Path, slugify("dir-"+relative))
-	for _, s := range c.services {
-		writes := func(v types.ServiceVolumeConfig) bool { return !v.ReadOnly && v.Source == dir }
-		if numericUser.MatchString(s.User) && slices.ContainsFunc(s.Volumes, writes) {
-			r.Owner = cmp.Or(r.Owner, s.User)
-		}
-	}
+	r.Owner = cmp.Or(c.numericWriter(func(source string) bool { return source == dir }),
+		c.numericWriter(func(source string) bool {
+			return suffix == "" && isWithinDir(source, mountPoint) && isWithinDir(dir, source)
+		}))
 	c.addResource(r)
 	c.resource.After = appendUnique(c.resource.After, r.ID)
 	if c.source.hasContent(dir) {
 		c.addArchiveResource(dir, &r)
 	}
 	return r.Path
+}
+
+// numericWriter returns the user of the first service that has a numeric one, and a writable mount whose source matches.
+func (c *converter) numericWriter(matches func(source string) bool) string {
+	writes := func(v types.ServiceVolumeConfig) bool { return !v.ReadOnly && matches(v.Source) }
+	for _, s := range c.services {
+		if numericUser.MatchString(s.User) && slices.ContainsFunc(s.Volumes, writes) {
+			return s.User
+		}
+	}
+	return ""
 }

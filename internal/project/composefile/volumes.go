@@ -58,7 +58,11 @@ func (c *converter) serviceMounts(s types.ServiceConfig, containerID string) []m
 
 func (c *containerConverter) convertServiceMounts(ctx context.Context) {
 	c.resource.Tmpfs = escapeReferences(c.service.Tmpfs)
-	for _, m := range c.serviceMounts(c.service, c.resource.ID) {
+	mounts := c.serviceMounts(c.service, c.resource.ID)
+	if c.source != nil {
+		mounts = c.withNestedMounts(mounts)
+	}
+	for _, m := range mounts {
 		letter := c.volumeMistakenForDrive(m)
 		m.Target = escapedAbsolutePath(m.Target)
 		switch {
@@ -70,7 +74,7 @@ func (c *containerConverter) convertServiceMounts(ctx context.Context) {
 		case m.Type == types.VolumeTypeVolume:
 			c.importVolume(m)
 		case m.Type == types.VolumeTypeBind && c.source != nil:
-			c.expandBind(m.ServiceVolumeConfig)
+			c.expandBind(m.ServiceVolumeConfig, mounts)
 		case m.Type == types.VolumeTypeBind:
 			c.importBind(ctx, m.ServiceVolumeConfig, schema.ContainerFile{Target: m.Target})
 		case m.Type == types.VolumeTypeTmpfs:
