@@ -279,7 +279,7 @@ package schema
 	// Do not generate a value. The module is held back until an operator supplies one with `mesh secret give`.
 	given?: bool
 	// Use one value on all nodes, as for a cookie key. The controller stores it encrypted and can read it. Cannot be combined
-	// with `key-pair`. When an existing secret becomes shared, a generated one gets a new value, and a given one keeps its
+	// with `key-pair`. When an existing secret becomes shared, a generated one keeps its deployed value, and a given one keeps its
 	// per-node values until you give it again.
 	shared?: bool
 	// Generate a key pair. The secret is the base64 private key, and `${module.nodes}` lists the public keys. Cannot be

@@ -72,6 +72,7 @@ func (cr *commandRouter) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: command.RemoveProject, Do: cr.dataCommands.handleRemoveProject, RefusedWith: command.RemoveVolume.Name},
 			commands.Handler{Kind: command.RemoveVolume, Do: cr.dataCommands.handleRemoveVolume},
 			commands.Handler{Kind: command.NameVolume, Do: cr.dataCommands.handleNameVolume},
+			commands.Handler{Kind: command.ShareSecret, Do: cr.dataCommands.handleShareSecret},
 			commands.Handler{Kind: command.ScanWritten, Do: cr.written.handleScanWritten},
 			commands.Handler{Kind: nodescan.Kind, Do: cr.written.handleNodeScan, RefusedWith: command.ScanWritten.Name},
 			commands.Handler{Kind: command.StartJob, Do: jobs.handleStart},

@@ -28,7 +28,8 @@
 //
 // The controller's key is derived from the declaration key. Every controller and backup already has that key and the
 // database does not, so an upgrade has nothing to create or distribute. A per-node value stays stored when its secret
-// becomes shared, because a rollback may need it.
+// becomes shared, because a rollback may need it. If the module runs with that value, its host hands it to the controller, and
+// it becomes the shared one. Until then, other nodes are held back.
 //
 // A replaced value also stays stored, because scaling and healing give a new replica the value that was last pushed.
 // Each change deletes the versions before that one.

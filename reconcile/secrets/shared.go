@@ -45,14 +45,18 @@ WHERE (module, name, origin) = ($1, $2, $3) HAVING $5 OR count(*) = 0 ON CONFLIC
 // rotateShared generates a new version of a shared secret. It does nothing if there is no such secret.
 func (s *Secrets) rotateShared(ctx context.Context, tx pgx.Tx, module, name string) error {
 	found, err := tx.Exec(ctx, `SELECT FROM mesh.shared_secrets WHERE (module, name, origin) = ($1, $2, $3)`, module, name, OriginGenerated)
-	if err != nil || found.RowsAffected() == 0 {
+	if err != nil {
 		return err
 	}
 	manifests, err := inventory.Manifests(ctx, tx)
 	if err != nil {
 		return err
 	}
-	return s.storeShared(ctx, tx, sharedKey{module, name, OriginGenerated}, generateInFormat(manifests[module].Document.OwnSecrets[name].Format), true)
+	declared := manifests[module].Document.OwnSecrets[name]
+	if found.RowsAffected() == 0 && (!declared.Shared || declared.Given) {
+		return nil
+	}
+	return s.storeShared(ctx, tx, sharedKey{module, name, OriginGenerated}, generateInFormat(declared.Format), true)
 }
 
 // recordPushedSecrets notes which versions of shared secrets a declaration contains.
@@ -74,7 +78,8 @@ func recordPushedSecrets(ctx context.Context, tx pgx.Tx, d schema.Declaration) e
 		d.Node, infos)
 }
 
-// ensureSharedSecret returns the node's copy of a shared secret, or nil if an operator has yet to supply it.
+// ensureSharedSecret returns the node's copy of a shared secret, or nil if an operator or a node has yet to supply it.
+// Meanwhile, a node keeps the value that it had before the secret was shared.
 func (n *nodeSecrets) ensureSharedSecret(ctx context.Context, module, name string, declared schema.OwnSecret) (*compose.Secret, error) {
 	key, given := sharedKey{module, name, OriginGenerated}, declared.Given
 	if given {
@@ -84,6 +89,9 @@ func (n *nodeSecrets) ensureSharedSecret(ctx context.Context, module, name strin
 	if errors.Is(err, pgx.ErrNoRows) {
 		if given {
 			return nil, nil
+		}
+		if waits, err := n.requestHandover(ctx, n.tx, module, name); err != nil || waits {
+			return nil, err
 		}
 		if err = n.storeShared(ctx, n.tx, key, generateInFormat(declared.Format), false); err == nil {
 			sealed, err = n.sealShared(ctx, key)
