@@ -14,6 +14,8 @@ type AssignIn struct {
 	Cordoned bool              `json:"cordoned,omitempty"` // assign even if the node is cordoned
 	// Shares names, for each provision, another module whose database all replicas use. "" selects the module's own.
 	Shares map[string]string `json:"shares,omitempty"`
+	// RelocateStateful lets a stateful module start on this node without its data.
+	RelocateStateful bool `json:"relocateStateful,omitempty"`
 }
 
 // AssignOut is the response to assigning a module to a node.

@@ -238,6 +238,11 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 	if spec.Replicas != nil {
 		wanted = *spec.Replicas
 	}
+	if wanted > len(existing) && !spec.RelocateStateful {
+		if err := checkNewReplicas(ctx, m.Tx, spec.Module, wanted-len(existing)); err != nil {
+			return out, err
+		}
+	}
 	if wanted > len(existing) || spec.Wanted != nil {
 		admission := m.Admission(spec.Tenant, api.PlacementPut.Action, extension.Resource{Type: "module", ID: spec.Module})
 		if err := c.admitReservation(ctx, m.Tx, &next, &admission); err != nil {
@@ -268,6 +273,18 @@ func (c *Capacity) syncReplicas(ctx context.Context, m *extension.MethodContext,
 		out.Reservations = append(out.Reservations, r.Reservation)
 	}
 	return out, setHealPolicy(ctx, m, next)
+}
+
+// checkNewReplicas refuses to add replicas that would lack the data of the module's only one.
+func checkNewReplicas(ctx context.Context, tx pgx.Tx, module string, added int) error {
+	present, err := queryStrings(ctx, tx, `SELECT node FROM mesh.assignments WHERE module = $1`, module)
+	if err == nil && len(present) == 0 && added > 1 { // one of them returns to the data
+		present, err = inventory.Homes(ctx, tx, module)
+	}
+	if err != nil {
+		return err
+	}
+	return inventory.NewReplica{Module: module, Present: present}.Check(ctx, tx)
 }
 
 // checkStartCanBeDelayed refuses a future start time that would apply to no replica.

@@ -175,6 +175,9 @@ func (i *Inventory) apiMethods() []extension.Method {
 					return api.AssignOut{}, err
 				}
 			}
+			if err := checkAssignedReplica(ctx, c.Tx, in); err != nil {
+				return api.AssignOut{}, err
+			}
 			if err := SetShares(ctx, c.Context, c.Tx, in.Module, in.Shares); err != nil {
 				return api.AssignOut{}, err
 			}

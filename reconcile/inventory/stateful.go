@@ -20,6 +20,7 @@ import (
 // LocalData lists the volumes and directories that a module would leave behind if it moved off a node. It
 // starts with the storage declared in the module's manifest (see [compose.LocalData]). It then adds
 // undeclared volumes that the host reports in use, such as a Dockerfile VOLUME, and the data outside volumes.
+// It ends with the generated secrets that only this node can read.
 func LocalData(ctx context.Context, q Queryer, module, node string) ([]string, error) {
 	var digest string
 	err := q.QueryRow(ctx, `
@@ -59,7 +60,11 @@ FROM mesh.nodes WHERE name = $2`,
 			data = append(data, "volume "+volume.Name)
 		}
 	}
-	return data, nil
+	keys, err := nodeKeys(ctx, q, module, node)
+	for _, name := range keys {
+		data = append(data, "generated secret "+name)
+	}
+	return data, err
 }
 
 // RefuseRelocation returns an error if the module stores data on any of the nodes, because moving the module
@@ -70,12 +75,20 @@ func RefuseRelocation(ctx context.Context, q Queryer, module string, nodes ...st
 		if err != nil {
 			return err
 		}
-		if len(data) > 0 {
-			return &api.Error{
-				Code:    api.CodeConflict,
-				Message: fmt.Sprintf("%s is stateful: on another node it would start without its data on %s (%s)", module, node, strings.Join(data, ", ")),
-				Remedy:  "nothing was changed; pass --relocate-stateful to accept that, or use mesh move " + module + " --to NODE",
-			}
+		if len(data) == 0 {
+			continue
+		}
+		keys, err := nodeKeys(ctx, q, module, node)
+		if err != nil {
+			return err
+		}
+		remedy := "nothing was changed; pass --relocate-stateful to accept that, or use mesh move " + module + " --to NODE"
+		if len(data) == len(keys) {
+			remedy = "nothing was changed; pass --relocate-stateful to accept that; " + shareKeysRemedy(module, keys)
+		}
+		return &api.Error{
+			Code: api.CodeConflict, Remedy: remedy,
+			Message: fmt.Sprintf("%s is stateful: on another node it would start without its data on %s (%s)", module, node, strings.Join(data, ", ")),
 		}
 	}
 	return nil

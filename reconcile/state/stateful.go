@@ -63,8 +63,8 @@ func nodesByModule(ctx context.Context, tx pgx.Tx) (map[string][]string, error) 
 	return nodes, nil
 }
 
-// refuseStatefulMoves returns an error if a stateful module was moved to another node, which would leave its
-// data behind. previousNodes holds each module's nodes before the mesh.json was applied.
+// refuseStatefulMoves returns an error if a stateful module was given another node, which would lack its
+// data. previousNodes holds each module's nodes before the mesh.json was applied.
 func refuseStatefulMoves(ctx context.Context, tx pgx.Tx, previousNodes map[string][]string) error {
 	after, err := nodesByModule(ctx, tx)
 	if err != nil {
@@ -75,6 +75,9 @@ func refuseStatefulMoves(ctx context.Context, tx pgx.Tx, previousNodes map[strin
 			continue
 		}
 		if err := inventory.RefuseRelocation(ctx, tx, module, without(previousNodes[module], after[module])...); err != nil {
+			return err
+		}
+		if err := (inventory.NewReplica{Module: module, Present: previousNodes[module], Named: true}).Check(ctx, tx); err != nil {
 			return err
 		}
 	}

@@ -68,10 +68,10 @@ func ParseNameValuePairs(flag string, texts []string) (map[string]string, error)
 	return values, nil
 }
 
-// AddRelocateFlag adds --relocate-stateful, which is required to move a stateful module.
+// AddRelocateFlag adds --relocate-stateful, which is required to give a stateful module another node.
 func AddRelocateFlag(command *cobra.Command, value *bool) {
 	command.Flags().BoolVar(value, "relocate-stateful", false,
-		"allow modules with persistent data to move to another node, where they start WITHOUT that data")
+		"let modules with persistent data or a generated secret start on another node, WITHOUT that data")
 }
 
 // AddShareFlag adds --share, which fills owners.

@@ -67,6 +67,7 @@ func scaleCommand(a *cli.App) *cobra.Command {
 	}
 	command.Flags().StringVar(&place.Pool, "pool", "", "pool to scale in; needed only if the module has replicas in several")
 	command.Flags().StringVar(&place.Tenant, "tenant", "", "with --pool, the tenant that owns the replicas")
+	cmdline.AddRelocateFlag(command, &place.RelocateStateful)
 	command.Flags().BoolVar(&shareVolumes, "share-volumes", false, "allow the copies of the named containers to write to the same volumes")
 	return command
 }

@@ -52,6 +52,7 @@ func assignCommand(a *cli.App) *cobra.Command {
 	}
 	cmdline.AddRequiredNodesFlag(command, &nodes)
 	cmdline.AddShareFlag(command, &in.Shares)
+	cmdline.AddRelocateFlag(command, &in.RelocateStateful)
 	command.Flags().StringArrayVar(&settings, "set", nil, "set a module setting, as NAME=VALUE; may be repeated")
 	command.Flags().StringArrayVar(&bindings, "bind", nil,
 		"choose the module and node that provide a required service, as PROVISION=MODULE@NODE; may be repeated")
