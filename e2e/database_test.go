@@ -68,7 +68,7 @@ func meshWithPostgres(t *testing.T) testMesh {
 func (l testMesh) deployConsumer(module, nodeName string) {
 	l.t.Helper()
 	l.mustRun("sh", "-c", "printf the-licence-of-"+module+" | mesh secret give "+module+" licence --node "+nodeName)
-	l.mustRun("mesh", "assign", module, "--node", nodeName)
+	l.mustRun("mesh", "assign", module, "--node", nodeName, "--relocate-stateful") // each node has its own salt
 	l.mustRun("mesh", "push", "--behind", "-y")
 }
 

@@ -29,7 +29,6 @@ type volumeChange struct {
 	directories   []string // see [projectdir.InventoryKey]
 	replaced      []volumes.Replacement
 	dropped       []volumes.Drop // without those that the operator has discarded
-	rollsBack     bool
 }
 
 // readVolumeChanges compares what nodes run with next, which holds manifest digests by node and module.
@@ -60,9 +59,6 @@ WHERE node = ANY($1) AND (volumes <> '[]' OR directories <> '[]')`,
 			if c.before == after {
 				continue
 			}
-			if c.rollsBack, err = isRollback(ctx, q, node, module, after); err != nil {
-				return nil, err
-			}
 			changes = append(changes, c)
 			digests = append(digests, c.before, after)
 		}
@@ -87,7 +83,7 @@ WHERE node = ANY($1) AND (volumes <> '[]' OR directories <> '[]')`,
 	return changes, nil
 }
 
-// findDropped sets c.dropped.
+// findDropped sets c.dropped. A rollback may remove the mounts that the later version has added.
 func (c *volumeChange) findDropped(ctx context.Context, q inventory.Queryer) error {
 	if ownmodules.IsShipped(c.module) {
 		return nil
@@ -95,6 +91,11 @@ func (c *volumeChange) findDropped(ctx context.Context, q inventory.Queryer) err
 	c.dropped = volumes.Dropped(c.was, c.will, c.existing, c.directories)
 	if len(c.dropped) == 0 {
 		return nil
+	}
+	rollsBack, err := isRollback(ctx, q, c.node, c.module, c.after)
+	if err != nil || rollsBack {
+		c.dropped = nil
+		return err
 	}
 	paths, err := inventory.ReadPaths(ctx, q, c.module)
 	if err != nil {
@@ -146,9 +147,6 @@ SELECT coalesce((SELECT body->'modules'->>$2::text FROM mesh.declarations WHERE 
 
 // blocked returns the reason to hold the change back, or nil.
 func (c volumeChange) blocked() *api.Blocked {
-	if c.rollsBack {
-		return nil
-	}
 	if added, other, found := volumes.Reused(c.was, c.will, c.existing); found {
 		return &api.Blocked{
 			Module: c.module, Reason: compose.DataElsewhere, Volume: other.Volume,
@@ -189,6 +187,15 @@ func (c volumeChange) blocked() *api.Blocked {
 // CheckVolumes holds back a manifest that would leave a module's volume on a node behind and start on an empty one. It
 // only warns if the other volume exists.
 func CheckVolumes(ctx context.Context, q inventory.Queryer, last Pushed, module, manifest string) (_ *api.Blocked, warnings []string, _ error) {
+	return checkVolumes(ctx, q, last, module, manifest, false)
+}
+
+// CheckRollbackVolumes is [CheckVolumes] for a rollback, which has no pin if it returns to the newest build.
+func CheckRollbackVolumes(ctx context.Context, q inventory.Queryer, last Pushed, module, manifest string) (_ *api.Blocked, warnings []string, _ error) {
+	return checkVolumes(ctx, q, last, module, manifest, true)
+}
+
+func checkVolumes(ctx context.Context, q inventory.Queryer, last Pushed, module, manifest string, rollsBack bool) (_ *api.Blocked, warnings []string, _ error) {
 	if !last.hasStorage(module) { // saves a query for each replica
 		return nil, nil, nil
 	}
@@ -204,6 +211,9 @@ func CheckVolumes(ctx context.Context, q inventory.Queryer, last Pushed, module,
 			warnings = append(warnings, fmt.Sprintf("%s gets the %s %s at %s; its present data stays in the %s %s",
 				r.New.Container, r.New.Kind(), r.New.Volume, r.New.Target, r.Old.Kind(), r.Old.Volume))
 		}
+	}
+	if rollsBack {
+		changes[0].dropped = nil
 	}
 	return changes[0].blocked(), warnings, nil
 }

@@ -166,12 +166,13 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 }
 
 func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
-	blocked, warnings, err := delivery.CheckVolumes(ctx, q, p.last[node], p.Module, p.Targets[node].state().Modules[p.Module])
+	check := delivery.CheckVolumes
+	if p.Kind == api.ReleaseRollback {
+		check = delivery.CheckRollbackVolumes
+	}
+	blocked, warnings, err := check(ctx, q, p.last[node], p.Module, p.Targets[node].state().Modules[p.Module])
 	if err != nil {
 		return nil, err
-	}
-	if p.Kind == api.ReleaseRollback { // one to the newest build has no pin to show it
-		blocked = nil
 	}
 	if blocked = cmp.Or(blocked, p.checkKeptBeforeJobs(node)); blocked != nil {
 		return blocked, nil
