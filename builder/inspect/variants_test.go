@@ -93,7 +93,7 @@ func TestFileVariantsGiveTheSamePlanOrNameTheCause(t *testing.T) {
 // planOrRefusal returns the plan for a directory and its .env, followed by the module as a build sees it.
 func planOrRefusal(t *testing.T, dir string) string {
 	t.Helper()
-	variables, _, _ := composefile.ReadEnvFile(filepath.Join(dir, ".env"))
+	variables, _ := composefile.ReadEnvFile(filepath.Join(dir, ".env"))
 	o := project.Options{Variables: variables, Rules: inspect.Rules{}, Dir: dir}
 	p, err := project.ProposeDirectory(t.Context(), o, "shop")
 	if refusal, ok := errors.AsType[*schema.LaunchError](err); ok {

@@ -96,7 +96,7 @@ func TestLongCommandsThatReadEnvFilesNeverUseCiphertext(t *testing.T) {
 		r.write("mesh.json", `{"schema": 1, "config": [{"module": "lines", "files": ["split.env"]}], "env-files": [{"file": "split.env", "format": "compose"}]}`)
 		r.wantMessage("apply -y -f mesh.json", false, `"yy"`)
 		r.write("mesh.json", `{"schema": 1, "config": [{"module": "lines", "files": ["split.env"]}]}`)
-		r.wantMessage("module check mesh.json", true, "PEM")
+		r.wantMessage("module check mesh.json", false, `"yy"`, `"raw"`)
 	})
 
 	for name, c := range map[string]struct{ keys, file string }{
@@ -134,6 +134,6 @@ func TestLongCommandsThatReadEnvFilesNeverUseCiphertext(t *testing.T) {
 			t.Error("a declaration has ciphertext or the metadata of SOPS")
 		}
 		given := r.runWithInput(t.Context(), string(encrypted), nil, "secret", "give", "builder", "key", "--node", "n1")
-		given.wantExit(exitDone).wantStderr("was not decrypted")
+		given.wantExit(exitUsage).wantStderr("is encrypted with SOPS")
 	})
 }

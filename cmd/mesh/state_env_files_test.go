@@ -77,11 +77,17 @@ func TestLongEncryptedEnvFileGivesTheValuesOfTheClearOne(t *testing.T) {
 	check, apply := "module check "+file, "apply -y -f "+file
 	describe("app.env", "")
 	for _, command := range []string{check, apply} {
-		out := m.mustRun(command)
-		if all := out.stdout + out.stderr; !strings.Contains(all, "for CRLF, DERIVED, DOUBLE, NOTE, PEM, SINGLE;") || strings.Contains(all, "pa$$word") {
+		out := m.run(strings.Fields(command)...).wantExit(exitFailed)
+		if all := out.stdout + out.stderr; !strings.Contains(all, "in DERIVED, DOUBLE, NOTE, PEM, SINGLE;") || strings.Contains(all, "pa$$word") {
 			t.Errorf("%s printed %q, want the differing keys without their values", command, all)
 		}
 	}
+	m.writeEncrypted("cut.env", "PASSWORD=k7$Rv92xLq\n")
+	for _, format := range []string{"", "compose"} {
+		describe("cut.env", format)
+		m.run(strings.Fields(apply)...).wantExit(exitFailed).wantStderr("dropped from PASSWORD;")
+	}
+	m.mustRun("config ls shop").wantStdout("no variables")
 	for _, c := range []struct{ name, format, single string }{
 		{"app.env", "compose", "pa$$word"}, {"app.env", "raw", "'pa$$word'"}, {".env.production", "compose", "pa$$word"},
 	} {

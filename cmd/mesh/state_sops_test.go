@@ -40,7 +40,7 @@ func TestLongSOPSValuesArriveByteForByte(t *testing.T) {
 	m.writeEncrypted("a.json", fmt.Sprintf(`{"JSON_NUMBER": "01.10", "JSON_ODD": %q, "JSON_KEY": %q}`, odd, key))
 	m.writeApp("shop", "shop", "", "")
 	m.repo.Write("mesh.json", `{"schema": 1, "assignments": [{"module": "builder", "node": "b"}, {"module": "shop", "node": "n1"}],
-		"config": [{"module": "shop", "files": ["a.env", "dir/a.yaml", "a.json"]}]}`)
+		"config": [{"module": "shop", "files": ["a.env", "dir/a.yaml", "a.json"]}], "env-files": [{"file": "a.env", "format": "raw"}]}`)
 	m.repo.Commit("Add the shop")
 	before := m.mustRun("repo add "+m.repo.URL()+" --state", "export").stdout
 	file := filepath.Join(m.repo.Dir, "mesh.json")

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/internal/project/composefile"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -44,8 +45,8 @@ func (p *proposal) addDatabases(module *schema.Module, o Options) {
 func expectedVariables(o Options) []string {
 	names := slices.Collect(maps.Keys(o.Variables))
 	for _, file := range []string{".env", ".env.example", ".env.sample"} {
-		values, _, _ := composefile.ReadEnvFile(filepath.Join(o.Dir, file)) // an example need not exist, or be valid
-		names = slices.AppendSeq(names, maps.Keys(values))
+		text, _ := buildrules.ReadFile(filepath.Join(o.Dir, file)) // an example need not exist
+		names = slices.AppendSeq(names, maps.Keys(composefile.ParseEnvExample(string(text))))
 	}
 	return names
 }

@@ -13,32 +13,31 @@ import (
 	"github.com/mesh-control/mesh/internal/textfile"
 )
 
-// ReadEnvFile returns the variables of a .env file as Compose reads them, except that references do not see this process's
-// environment. The warnings name the variables that lose text that way. Neither they nor an error quote a value.
-//
-// The file may also be a JSON object, whose values are literal. An encrypted file is refused; see [DecryptEnvFile].
-func ReadEnvFile(file string) (values map[string]string, warnings []string, _ error) {
+// ReadEnvFile calls [ParseEnvFile] on a file.
+func ReadEnvFile(file string) (map[string]string, error) {
 	text, err := readFileWithSizeLimit(file)
-	if err != nil {
-		return nil, nil, err
-	}
-	values, warnings, err = parseVariables(file, text)
-	return values, prefixWithFile(file, warnings), err
-}
-
-func prefixWithFile(file string, warnings []string) []string {
-	return mapStrings(warnings, func(warning string) string { return displayPath(file) + ": " + warning })
-}
-
-// ParseEnvFile is like [ReadEnvFile] for pasted text, which is easy to correct, so a warning is an error. Errors refer to
-// the text by name.
-func ParseEnvFile(name string, text []byte) (map[string]string, error) {
-	values, warnings, err := parseVariables(name, text)
 	if err != nil {
 		return nil, err
 	}
-	if len(warnings) > 0 {
-		return nil, errors.New(warnings[0])
+	return ParseEnvFile(file, text)
+}
+
+// ParseEnvFile returns the variables of a .env file as Compose reads them. A reference sees only the earlier lines, and any other
+// dollar sign that Compose would drop is an error. Errors refer to the text by name, and quote no value.
+//
+// The text may also be a JSON object, whose values are literal. An encrypted file is refused; see [DecryptEnvFile].
+func ParseEnvFile(name string, text []byte) (map[string]string, error) {
+	text = textfile.ToUTF8(text)
+	if err := refuseCiphertext(name, text); err != nil {
+		return nil, err
+	}
+	if !bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
+		parsed, err := parseEnvFile(name, text, noVariables, noVariables)
+		return parsed.values, err
+	}
+	values, err := parseJSONVariables(text)
+	if err != nil {
+		return nil, fmt.Errorf("parse env file %s: %w", displayPath(name), err)
 	}
 	return values, nil
 }
@@ -54,34 +53,18 @@ func ParseEnvExample(text string) map[string]string {
 		}
 		return values
 	}
-	if parsed, err := parseEnvFile("", []byte(text), noVariables, noVariables); err == nil {
-		return parsed.values
+	parse := func(text string) (map[string]string, error) { // an example may refer to any variable
+		return envFile{text: []byte(text), outer: noVariables, fallback: noVariables}.parse()
+	}
+	text = textfile.Decode([]byte(text))
+	if parsed, err := parse(text); err == nil {
+		return parsed
 	}
 	for line := range strings.Lines(text) {
-		parsed, _ := parseEnvFile("", []byte(line), noVariables, noVariables)
-		maps.Copy(values, parsed.values)
+		parsed, _ := parse(line)
+		maps.Copy(values, parsed)
 	}
 	return values
-}
-
-func parseVariables(file string, text []byte) (values map[string]string, warnings []string, err error) {
-	text = textfile.ToUTF8(text)
-	if err := refuseCiphertext(file, text); err != nil {
-		return nil, nil, err
-	}
-	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
-		values, err = parseJSONVariables(text)
-		if err != nil {
-			return nil, nil, fmt.Errorf("parse env file %s: %w", displayPath(file), err)
-		}
-		return values, nil, nil
-	}
-	parsed, err := parseEnvFile(file, text, noVariables, noVariables)
-	if err != nil {
-		return nil, nil, err
-	}
-	warnings, err = parsed.describeLosses()
-	return parsed.values, warnings, err
 }
 
 // parseJSONVariables reads an object such as `heroku config --json` prints. A number retains its digits.

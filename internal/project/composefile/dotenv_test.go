@@ -14,11 +14,99 @@ func TestEnvFileNamesCutValuesAndPrintsNoPartOfThem(t *testing.T) {
 	const text = "SECRET_KEY=k3$hidden!p\nHASH=\"$2b$12$hidden2\"\nQUOTED='$kept'\n"
 	var log strings.Builder
 	logrus.SetOutput(&log)
-	_, warnings, err := ReadEnvFile(filepath.Join(tree{".env": text}.write(t, t.TempDir()), ".env"))
-	must(t, err)
-	_, refusal := ParseEnvFile(".env", []byte(text))
-	for _, message := range []any{warnings, refusal} {
-		assertContains(t, fmt.Sprint(message, log.String()), "dropped from HASH, SECRET_KEY;", "single quotes", "!hidden")
+	_, fromFile := ReadEnvFile(filepath.Join(tree{".env": text}.write(t, t.TempDir()), ".env"))
+	_, pasted := ParseEnvFile(".env", []byte(text))
+	for _, refusal := range []error{fromFile, pasted} {
+		assertContains(t, fmt.Sprint(refusal, log.String()), "dropped from HASH, SECRET_KEY;", "single quotes", "!hidden")
+	}
+}
+
+func TestEnvFileRefusesEveryDollarSignThatComposeDrops(t *testing.T) {
+	t.Parallel()
+	for name, text := range map[string]string{
+		"within a password":       `KEY=k7$hidden`,
+		"at the start":            `KEY=$hidden`,
+		"in braces":               `KEY=a${hidden}`,
+		"in double quotes":        `KEY="a$hidden"`,
+		"doubled":                 `KEY=pa$$hidden`,
+		"doubled at the end":      `KEY=hidden$$`,
+		"doubled in quotes":       `KEY="pa$$hidden"`,
+		"doubled before a name":   "A=1\nKEY=hidden$$A",
+		"doubled before a brace":  `KEY=pa$${hidden`,
+		"unclosed brace":          `KEY=a${hidden`,
+		"unclosed default":        `KEY=a${b-hidden`,
+		"required":                `KEY=a${hidden?x}`,
+		"backslash without quote": `KEY=a\$hidden`,
+		"escaped backslash":       `KEY="a\\$hidden"`,
+		"later line":              "KEY=${hidden}\nhidden=1",
+		"itself":                  `KEY=hidden$KEY`,
+		"default on another line": "A=${hidden:-1}\nKEY=a$hidden",
+		"within a default":        `KEY=${A:-$hidden}`,
+		"on a second line":        "KEY=\"a\n$hidden\"",
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := ParseEnvFile(".env", []byte(text))
+			assertContains(t, fmt.Sprint(err), "a $ would be dropped from KEY;", "!hidden")
+		})
+	}
+}
+
+func TestEnvFileKeepsLiteralsAndExpandsItsOwnNames(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ value, want string }{
+		"as in Laravel":      {`"${APP_NAME}"`, "My Shop"},
+		"without braces":     {`$APP_NAME!`, "My Shop!"},
+		"an empty variable":  {`"${EMPTY}"`, ""},
+		"a quoted password":  {`db://${PASSWORD}@db`, "db://pa$$w$ord@db"},
+		"default":            {`${UNSET:-${APP_NAME}}`, "My Shop"},
+		"required":           {`${APP_NAME:?}`, "My Shop"},
+		"single quotes":      {`'k7$Rv $$ ${a} ${ "b" # c'`, `k7$Rv $$ ${a} ${ "b" # c`},
+		"escaped":            {`"k7\$Rv \$\$ \${a}"`, "k7$Rv $$ ${a}"},
+		"escaped, then used": {`"\$$APP_NAME"`, "$My Shop"},
+		"no name follows":    {`$2$ 5$!$`, "$2$ 5$!$"},
+		"in a comment":       {`a#b # $unset $$`, "a#b"},
+		"several lines":      {"'a\n$b'", "a\n$b"},
+	} {
+		text := "# costs $$\nAPP_NAME=\"My Shop\"\nEMPTY=\nPASSWORD='pa$$w$ord'\nKEY=" + c.value
+		for form, text := range map[string]string{"": text, " with a BOM and CRLF": "\ufeff" + strings.ReplaceAll(text+"\n", "\n", "\r\n")} {
+			t.Run(name+form, func(t *testing.T) {
+				got, err := ParseEnvFile(".env", []byte(text))
+				must(t, err)
+				if got["KEY"] != c.want {
+					t.Errorf("value = %q, want %q", got["KEY"], c.want)
+				}
+			})
+		}
+	}
+}
+
+func TestComposeProjectRefusesEnvFilesThatLoseText(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ file, text, want string }{
+		".env":            {".env", "KEY=pa$$hidden", "dropped from KEY;"},
+		"env_file":        {"web.env", "KEY=k7$hidden", "dropped from KEY;"},
+		"Latin-1 in .env": {".env", "# caf\xe9\nA=1\nKEY=hidden\xe9", "characters would be lost from KEY;"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			files := tree{"compose.yaml": webWith("    env_file: web.env\n"), "web.env": "A=1"}
+			files[c.file] = c.text
+			_, expanded := expandShop(t, files, ".", "")
+			_, imported := Import(t.Context(), Options{Name: "shop", Files: []string{filepath.Join(files.write(t, t.TempDir()), "compose.yaml")}})
+			for _, err := range []error{expanded, imported} {
+				assertContains(t, fmt.Sprint(err), c.file, c.want, "!hidden")
+			}
+		})
+	}
+}
+
+func TestImportRefusesEnvFilesThatTheNodeWouldMisread(t *testing.T) {
+	t.Parallel()
+	files := tree{".env": "ROOT=1", "root.env": "A=${ROOT}", "first.env": "A=${OWN}", "second.env": "B=${A}"}
+	for envFiles, want := range map[string]string{
+		"root.env": "dropped from A;", "[first.env, second.env]": "<nil>", "[first.env, {path: second.env, format: raw}]": "must have one format",
+	} {
+		_, err := importComposeText(t, composeFileWithService("environment: {OWN: a}, env_file: "+envFiles), files)
+		assertContains(t, fmt.Sprint(err), want)
 	}
 }
 

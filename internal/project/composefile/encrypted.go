@@ -34,37 +34,37 @@ func refuseCiphertext(file string, text []byte) error {
 
 // DecryptEnvFile is like [ReadEnvFile], but runs sops if the file is encrypted. The user must have named the file, because its
 // metadata decides which key servers sops contacts.
-func DecryptEnvFile(ctx context.Context, file string) (values map[string]string, warnings []string, _ error) {
+func DecryptEnvFile(ctx context.Context, file string) (map[string]string, error) {
 	text, err := readFileWithSizeLimit(file)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	plaintext := sopsfile.Plaintext{Text: text}
 	if sopsfile.HasCiphertext(textfile.ToUTF8(text)) {
 		if plaintext, err = sopsfile.Decrypt(ctx, file, text); err != nil {
-			return nil, nil, fmt.Errorf("decrypt %s: %w", displayPath(file), err)
+			return nil, fmt.Errorf("decrypt %s: %w", displayPath(file), err)
 		}
 	}
 	return ParsePlaintext(file, plaintext)
 }
 
 // ParsePlaintext returns what [ReadEnvFile] would have returned before the file was encrypted.
-func ParsePlaintext(file string, plaintext sopsfile.Plaintext) (values map[string]string, warnings []string, _ error) {
+func ParsePlaintext(file string, plaintext sopsfile.Plaintext) (map[string]string, error) {
 	if plaintext.Text == nil {
-		return plaintext.Values, nil, nil
+		return plaintext.Values, nil
 	}
-	values, warnings, err := parseVariables(file, plaintext.Text)
+	values, err := ParseEnvFile(file, plaintext.Text)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	for _, key := range slices.Sorted(maps.Keys(plaintext.Values)) {
 		name := sopsfile.VariableOf(key)
 		if _, isVariable := values[name]; !isVariable && name != "" { // SOPS has dropped any empty lines of that value
-			return nil, nil, fmt.Errorf(`env file %s: SOPS took %.128q for a key, and left it readable, but it is part of a value; `+
+			return nil, fmt.Errorf(`env file %s: SOPS took %.128q for a key, and left it readable, but it is part of a value; `+
 				`with sops edit, write that value on one line, with \n`, displayPath(file), key)
 		}
 	}
-	return values, prefixWithFile(file, warnings), nil
+	return values, nil
 }
 
 // encryptedVariables returns a placeholder for each variable of a committed SOPS file. Their values are required from the config.

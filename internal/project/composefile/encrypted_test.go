@@ -103,7 +103,7 @@ func TestReadersWithoutAKeyRefuseCiphertext(t *testing.T) {
 		_, err := Import(t.Context(), Options{Name: "shop", Files: []string{filepath.Join(files.write(t, t.TempDir()), "compose.yaml")}})
 		return err
 	}
-	_, _, fromFile := ReadEnvFile(filepath.Join(tree{".env": secrets}.write(t, t.TempDir()), ".env"))
+	_, fromFile := ReadEnvFile(filepath.Join(tree{".env": secrets}.write(t, t.TempDir()), ".env"))
 	_, pasted := ParseEnvFile("Variables", []byte(secrets))
 	_, pastedJSON := ParseEnvFile("Variables", []byte(`{"A": "ENC[AES256_GCM,data:AA==,type:str]"}`))
 	for name, err := range map[string]error{
@@ -122,7 +122,7 @@ func TestReadersWithoutAKeyRefuseCiphertext(t *testing.T) {
 
 func TestParsePlaintextRefusesAValueThatSOPSHasSplit(t *testing.T) {
 	plaintext := sopsfile.Plaintext{Text: []byte("A=\"x\nB=y\"\n"), Values: map[string]string{"A": `"x`, "B": `y"`}}
-	if _, _, err := ParsePlaintext("a.env", plaintext); !strings.Contains(fmt.Sprint(err), `took "B" for a key`) {
+	if _, err := ParsePlaintext("a.env", plaintext); !strings.Contains(fmt.Sprint(err), `took "B" for a key`) {
 		t.Errorf("error = %v, want one that names B", err)
 	}
 }

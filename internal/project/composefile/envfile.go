@@ -8,14 +8,12 @@ import (
 	"io"
 	"regexp"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus"
 
-	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/internal/textfile"
 )
 
@@ -41,6 +39,7 @@ func readEnvFile(file string, outer, fallback dotenv.LookupFn) (envFile, error) 
 	return parseEnvFile(file, text, outer, fallback)
 }
 
+// parseEnvFile reads a file as Compose does, but fails where Compose would drop part of a value.
 func parseEnvFile(file string, text []byte, outer, fallback dotenv.LookupFn) (f envFile, err error) {
 	if bytes.IndexByte(text, 0) >= 0 {
 		return envFile{}, fmt.Errorf("env file %s is UTF-16 or binary; save the file as UTF-8", file)
@@ -48,10 +47,14 @@ func parseEnvFile(file string, text []byte, outer, fallback dotenv.LookupFn) (f 
 	if textfile.HasCRLineEnds(text) { // the parser takes a lone CR for a space
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	}
+	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) // the parser retains a CR within quotes
 	if err := refuseCiphertext(file, text); err != nil {
 		return envFile{}, err
 	}
 	f = envFile{path: file, text: text, outer: outer, fallback: fallback}
+	if err := f.refuseLosses(); err != nil {
+		return envFile{}, err
+	}
 	f.values, err = f.parse()
 	return f, err
 }
@@ -62,10 +65,15 @@ func (f envFile) parse() (map[string]string, error) {
 	logrus.SetOutput(io.Discard) // compose-go logs the name of each unset variable, which may be the tail of a password
 	values, expanded, culprit := map[string]string{}, 0, ""
 	err := dotenv.ParseWithFormat(bytes.NewReader(f.text), f.path, values, func(name string) (value string, set bool) {
+		name, mustBeSet := strings.CutPrefix(name, mustBeSetPrefix)
 		for _, lookup := range []dotenv.LookupFn{f.outer, types.Mapping(values).Resolve, f.fallback} {
 			if value, set = lookup(name); set {
 				break
 			}
+		}
+		if mustBeSet && !set {
+			value = lossMark
+			set = true
 		}
 		if expanded += len(value); expanded > maxEnvSize {
 			culprit = cmp.Or(culprit, name)
@@ -113,43 +121,4 @@ func mappingSize(values map[string]string) (size int) {
 		size += len(name) + len(value)
 	}
 	return size
-}
-
-// optionalReference matches the start of a reference that allows for an unset variable, such as ${NAME:-default}.
-var optionalReference = regexp.MustCompile(`\$\{(\w+):?[-+]`)
-
-// describeLosses returns warnings about the values that lose text when they are parsed. It names only their
-// keys: the usual cause is a password with a dollar sign.
-func (f envFile) describeLosses() (warnings []string, _ error) {
-	optional := map[string]bool{}
-	for _, match := range optionalReference.FindAllSubmatch(f.text, -1) {
-		optional[string(match[1])] = true
-	}
-	// Parse the file again, and expand each unset variable to a NUL byte, which readEnvFile has ruled out.
-	f.fallback = func(name string) (string, bool) {
-		if optional[name] {
-			return "", false
-		}
-		return "\x00", true
-	}
-	marked, err := f.parse()
-	var unset, invalid []string
-	isUTF8 := utf8.Valid(f.text)
-	for name, value := range sortedByKey(f.values) {
-		if strings.Contains(marked[name], "\x00") {
-			unset = append(unset, name)
-		}
-		if !isUTF8 && strings.ContainsRune(value, utf8.RuneError) {
-			invalid = append(invalid, name)
-		}
-	}
-	const shown = 10
-	if len(unset) > 0 {
-		warnings = append(warnings, "a reference to an unset variable is dropped from "+shortlist.Join(unset, ", ", shown)+
-			"; put a value with a literal $ in single quotes, or define the variable on an earlier line, since the shell's variables are not read")
-	}
-	if len(invalid) > 0 {
-		warnings = append(warnings, "characters are lost from "+shortlist.Join(invalid, ", ", shown)+"; save the file as UTF-8")
-	}
-	return warnings, err
 }

@@ -1,9 +1,12 @@
 package composefile
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/mesh-control/mesh/schema"
 )
@@ -43,6 +46,10 @@ func (c *converter) referToSecrets(text string) string {
 // contain passwords.
 func (c *containerConverter) importEnvFiles() {
 	r, formats := &c.resource, map[bool]bool{}
+	defined := types.Mapping{} // the variables that the node has when it reads the next file
+	for name := range c.service.Environment {
+		defined[name] = name
+	}
 	for _, file := range c.service.EnvFiles {
 		info, err := os.Stat(file.Path)
 		if (err != nil && !bool(file.Required)) || (err == nil && info.Size() == 0) {
@@ -59,28 +66,23 @@ func (c *containerConverter) importEnvFiles() {
 		raw := file.Format == "raw"
 		if formats[raw] = true; !raw {
 			r.EnvFileFormat = schema.EnvFileCompose
-			c.checkEnvFile(file.Path)
+			c.checkEnvFile(file.Path, defined)
 		}
 	}
 	if len(formats) > 1 {
-		c.addWarning(c.keyPath("env_file.format"), "raw is not imported: all env files of a container have one format; put the raw values in single quotes")
+		c.addError(c.keyPath("env_file.format"), "all env files of a container must have one format; remove raw, and put its values in single quotes")
 	}
 }
 
-// checkEnvFile fails the import if an env_file has a syntax error. It warns if the file uses variables from
-// .env, which is not copied to the node.
-func (c *containerConverter) checkEnvFile(file string) {
-	dotEnv := filepath.Join(c.dir, ".env")
-	if !pathExists(file) || file == dotEnv {
+// checkEnvFile fails the import if the node would misread an env_file, as it would one that refers to .env. It adds the file's
+// variables to defined.
+func (c *containerConverter) checkEnvFile(file string, defined types.Mapping) {
+	if !pathExists(file) {
 		return
 	}
-	_, err := readEnvFile(file, func(name string) (string, bool) {
-		if _, fromDotEnv := c.variables.dotEnv[name]; fromDotEnv && c.service.EnvFiles[0].Path != dotEnv {
-			c.addWarning(c.keyPath("env_file"), "%s takes %s from .env, which the node does not have; define it in the file that you give", displayPath(file), name)
-		}
-		return "", false
-	}, func(name string) (string, bool) { return name, true }) // the node may define the others
+	env, err := readEnvFile(file, noVariables, defined.Resolve)
 	if err != nil {
 		c.addError(c.keyPath("env_file"), "%v", err)
 	}
+	maps.Copy(defined, env.values)
 }

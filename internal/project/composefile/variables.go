@@ -15,7 +15,6 @@ import (
 // variables are the values that Compose files can interpolate.
 type variables struct {
 	values map[string]string
-	dotEnv map[string]string // the variables that .env defines
 	// structural is the set of names that the Compose files use for images, ports, paths and the like.
 	structural map[string]bool
 	required   []string  // the unset variables that are used as in ${NAME:?}
@@ -34,14 +33,7 @@ func (p *project) loadInterpolationVariables(module string) error {
 	if err != nil {
 		return err
 	}
-	warnings, err := env.describeLosses()
-	if err != nil {
-		return err
-	}
-	for _, warning := range warnings {
-		p.addWarning(".env", "%s", warning)
-	}
-	v.dotEnv, v.files = env.values, []envFile{env}
+	v.files = []envFile{env}
 	maps.Copy(v.values, env.values)
 	return nil
 }

@@ -17,6 +17,7 @@ func invalidNameError(key string) error {
 // VariableOf returns the variable that Compose reads from the line with a key, such as A for "export A". It is empty for an
 // indented comment, which SOPS takes for a key.
 func VariableOf(key string) string {
+	key = strings.TrimPrefix(key, "\ufeff") // SOPS takes a byte order mark for part of the first key
 	words := strings.Fields(key)
 	switch {
 	case len(words) > 0 && strings.HasPrefix(words[0], "#"):

@@ -35,7 +35,7 @@ func noteEditedEnvFile(ctx context.Context, a *cli.App, client api.Caller, local
 	if !info.ModTime().After(uploaded) || info.IsDir() {
 		return
 	}
-	values, _, _ := composefile.ReadEnvFile(file)
+	values, _ := composefile.ReadEnvFile(file)
 	config, configErr := api.ConfigList.Do(ctx, client, api.ConfigRef{Module: local.Name})
 	var unstored, unbuilt []string
 	for _, variable := range slices.Sorted(maps.Keys(values)) {
@@ -53,7 +53,8 @@ func noteEditedEnvFile(ctx context.Context, a *cli.App, client api.Caller, local
 	if len(unstored) > 0 {
 		which = ", including " + shortlist.Join(unstored, ", ", 10)
 	}
-	fmt.Fprintf(a.Stderr, "note: %s has changed%s, but a deploy does not store it as config; to do so: mesh config import %s %[1]s\n", name, which, local.Name)
+	// Unlike mesh config import, a launch leaves out development modes, and the variables that the mesh provides.
+	fmt.Fprintf(a.Stderr, "note: %s has changed%s, but a deploy does not store it as config; to do so: mesh launch --env-file %[1]s\n", name, which)
 	if len(unbuilt) > 0 {
 		fmt.Fprintf(a.Stderr, "note: the build takes %s from module.json, and %s differs; to copy from it: mesh launch --plain %s\n",
 			strings.Join(unbuilt, ", "), name, strings.Join(unbuilt, " --plain "))

@@ -33,9 +33,8 @@ func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
 	if !info.IsDir() {
 		dir, composeFiles = splitComposePath(ctx, o.Target)
 	}
-	var warnings []string
 	if dotEnv := filepath.Join(dir, filepath.Dir(cmp.Or(composeFiles...)), ".env"); o.EnvFile == "" && fileExists(dotEnv) {
-		if o.Variables, warnings, err = composefile.ReadEnvFile(dotEnv); err != nil {
+		if o.Variables, err = composefile.ReadEnvFile(dotEnv); err != nil {
 			return nil, usageError("%v", err)
 		}
 	}
@@ -70,7 +69,6 @@ func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
 	}
 	plan := &Plan{Proposal: p, Source: Source{origin: origin, files: uploaded, checkout: snapshot.ReadCheckout(ctx, dir)}, LocalDir: dir}
 	plan.Source.generated = slices.DeleteFunc(slices.Collect(maps.Keys(p.Files)), func(name string) bool { return fileExists(filepath.Join(dir, name)) })
-	plan.AddDecisions(warnings...)
 	plan.Source.checkout.Clean = plan.Source.checkout.Clean && len(p.Files) == 0
 	return plan, c.prepareSnapshot(ctx, plan)
 }

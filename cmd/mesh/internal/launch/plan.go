@@ -63,20 +63,15 @@ func (c *Client) Plan(ctx context.Context, o Options) (*Plan, error) {
 
 // readProject reads the project, and decides how it will run.
 func (c *Client) readProject(ctx context.Context, o Options) (*Plan, error) {
-	var warnings []string
-	var err error
 	if o.EnvFile != "" {
-		if o.Variables, warnings, err = composefile.DecryptEnvFile(ctx, o.EnvFile); err != nil {
+		variables, err := composefile.DecryptEnvFile(ctx, o.EnvFile)
+		if err != nil {
 			return nil, usageError("%v", err)
 		}
+		o.Variables = variables
 	}
-	planSource := c.planRemote
 	if o.Image == "" && !IsGitURL(o.Target) {
-		planSource = c.planDirectory
+		return c.planDirectory(ctx, o)
 	}
-	plan, err := planSource(ctx, o)
-	if err == nil {
-		plan.AddDecisions(warnings...)
-	}
-	return plan, err
+	return c.planRemote(ctx, o)
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/input"
@@ -29,63 +30,61 @@ func ParseMeshJSON(file string, text []byte) (*schema.Mesh, sopsfile.Set, error)
 }
 
 // DecryptNeededValues returns the values that a plan needs, and none of the others in their files.
-func DecryptNeededValues(ctx context.Context, a *cli.App, plan api.StateOut) (map[string]string, error) {
+func DecryptNeededValues(ctx context.Context, plan api.StateOut) (map[string]string, error) {
 	requested := map[string]bool{}
 	for _, request := range plan.Needed {
 		requested[request] = true
 	}
 	needed := map[string]string{}
 	for _, file := range slices.Sorted(maps.Keys(plan.Encrypted)) {
-		values, warnings, err := DecryptRequested(ctx, file, plan.Encrypted[file], func(request string) bool { return requested[request] })
+		plaintext, err := sopsfile.Decrypt(ctx, file, plan.Encrypted[file])
 		if err != nil {
 			return nil, &cli.ExitError{Code: cli.ExitFailed, Message: fmt.Sprintf("nothing was changed: decrypt %s: %v", file, err)}
 		}
-		for _, warning := range warnings {
-			fmt.Fprintln(a.Stderr, "warning: "+warning)
+		values, err := SelectValues(file, plaintext, requested)
+		if err != nil {
+			return nil, &cli.ExitError{Code: cli.ExitFailed, Message: "nothing was changed: " + err.Error()}
 		}
 		maps.Copy(needed, values)
 	}
 	return needed, nil
 }
 
-// DecryptRequested returns the values of a file by [sopsfile.Request], in the format that each request names.
-func DecryptRequested(ctx context.Context, file string, content []byte, isRequested func(string) bool) (map[string]string, []string, error) {
-	plaintext, err := sopsfile.Decrypt(ctx, file, content)
-	if err != nil {
-		return nil, nil, err
-	}
-	parsed, losses, parseErr := composefile.ParsePlaintext(file, plaintext)
+// SelectValues returns the requested values of a file by [sopsfile.Request], in the format that each request names. A request
+// without a format fails unless both formats give the same value.
+func SelectValues(file string, plaintext sopsfile.Plaintext, requested map[string]bool) (map[string]string, error) {
+	parsed, parseErr := composefile.ParsePlaintext(file, plaintext)
 	values := map[string]string{}
-	var warnings, differing []string
+	var ambiguous []string
 	for _, key := range slices.Sorted(maps.Keys(plaintext.Values)) {
 		literal := plaintext.Values[key]
 		asCompose := parsed[sopsfile.VariableOf(key)]
-		if request := sopsfile.Request(file, key, schema.EnvFileCompose); isRequested(request) {
+		if request := sopsfile.Request(file, key, schema.EnvFileCompose); requested[request] {
 			if parseErr != nil {
-				return nil, nil, parseErr
+				return nil, parseErr
 			}
 			values[request] = asCompose
-			warnings = losses
 		}
-		if request := sopsfile.Request(file, key, schema.EnvFileRaw); isRequested(request) {
+		if request := sopsfile.Request(file, key, schema.EnvFileRaw); requested[request] {
 			values[request] = literal
 		}
-		if request := sopsfile.Request(file, key, ""); isRequested(request) {
+		switch request := sopsfile.Request(file, key, ""); {
+		case !requested[request]:
+		case plaintext.Text == nil: // YAML or JSON
 			values[request] = literal
-			if plaintext.Text != nil && literal != asCompose {
-				differing = append(differing, key)
-			}
+		case parseErr != nil:
+			return nil, fmt.Errorf(`%w; to take its values literally, add {"file": %q, "format": "raw"} to "env-files" in mesh.json`, parseErr, file)
+		case asCompose == strings.TrimSuffix(literal, "\r"):
+			values[request] = asCompose
+		default:
+			ambiguous = append(ambiguous, key)
 		}
 	}
-	if len(differing) > 0 {
-		warnings = append(warnings, describeLiteralValues(file, differing))
+	if len(ambiguous) > 0 {
+		const shown = 20
+		return nil, fmt.Errorf(`%s has quotes, comments or references in %s; to read them as mesh config import does, `+
+			`add {"file": %[1]q, "format": "compose"} to "env-files" in mesh.json, or "raw" to make them part of the values`,
+			file, shortlist.Join(ambiguous, ", ", shown))
 	}
-	return values, warnings, nil
-}
-
-func describeLiteralValues(file string, keys []string) string {
-	const shown = 20
-	return fmt.Sprintf(`%s is read literally, with any quotes, comments and $, so mesh config import would not store the same for %s; `+
-		`to read it that way, add {"file": %[1]q, "format": "compose"} to "env-files" in mesh.json, or "raw" to keep these values`,
-		file, shortlist.Join(keys, ", ", shown))
+	return values, nil
 }

@@ -165,7 +165,7 @@ func (w *commitWatcher) confirmMeshJSON(ctx context.Context, op api.Operation) e
 	if w.request.Review {
 		meshjson.PrintMeshJSONChanges(w.app, plan, w.request.Prune)
 	}
-	values, err := meshjson.DecryptNeededValues(ctx, w.app, plan)
+	values, err := meshjson.DecryptNeededValues(ctx, plan)
 	if err != nil {
 		return err
 	}

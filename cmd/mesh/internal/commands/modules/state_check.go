@@ -44,8 +44,7 @@ func findMeshFileMistakes(ctx context.Context, file string) (warnings []string, 
 	if err != nil {
 		return nil, err
 	}
-	warnings = checkEnvFileFormats(ctx, encrypted)
-	var mistakes []error
+	mistakes := checkEnvFileFormats(ctx, encrypted)
 	check := func(place, module string, settings map[string]string, pin string) {
 		if modules[module] == nil {
 			warnings = append(warnings, fmt.Sprintf("%s: no valid module %s is beside the file, so it must come from another repository", place, module))
@@ -83,15 +82,21 @@ func findModules(ctx context.Context, dir string) (map[string]*schema.Module, er
 	})
 }
 
-// checkEnvFileFormats returns the warnings that applying the document for the first time would print. It skips the files that
-// cannot be decrypted offline, because a check needs no key.
-func checkEnvFileFormats(ctx context.Context, files sopsfile.Set) (all []string) {
+// checkEnvFileFormats returns the errors of applying the document's env files for the first time. It skips the files that cannot be
+// decrypted offline, because a check needs no key.
+func checkEnvFileFormats(ctx context.Context, files sopsfile.Set) (mistakes []error) {
 	requested := files.Requests()
 	for _, file := range slices.Sorted(maps.Keys(files.Contents)) {
-		if sopsfile.IsOfflineEnvFile(file, files.Contents[file]) {
-			_, warnings, _ := meshjson.DecryptRequested(ctx, file, files.Contents[file], func(request string) bool { return requested[request] })
-			all = append(all, warnings...)
+		if !sopsfile.IsOfflineEnvFile(file, files.Contents[file]) {
+			continue
+		}
+		plaintext, err := sopsfile.Decrypt(ctx, file, files.Contents[file])
+		if err != nil {
+			continue
+		}
+		if _, err := meshjson.SelectValues(file, plaintext, requested); err != nil {
+			mistakes = append(mistakes, err)
 		}
 	}
-	return all
+	return mistakes
 }
