@@ -47,10 +47,11 @@ func propose(ctx context.Context, o Options, defaultName string) (*proposal, err
 		return nil, withLikelyCauses(err, reviewFiles(o.Dir, o.App))
 	}
 	p.Decisions = slices.Concat(reviewFiles(o.Dir, sourceDirectories(p.Module)...), p.Decisions)
-	if err := p.flagExampleSecrets(ctx, o); err != nil {
+	if err := p.refuseExampleSecrets(ctx, o); err != nil {
 		return nil, err
 	}
-	p.flagDevelopmentValues()
+	p.dropDevelopmentModes()
+	p.flagLocalURLs()
 	p.describeBuildVariables()
 	p.Notes = slices.Concat(p.Decisions, p.OtherNotes())
 	return p, checkConfigLimits(p.Config)

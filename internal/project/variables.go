@@ -22,8 +22,7 @@ import (
 )
 
 var (
-	developmentSetting = regexp.MustCompile(`(?i)^(\w+_)?(DEBUG=(true|1|on|yes)|ENV(IRONMENT)?=(dev|development|local))$`)
-	localURL           = regexp.MustCompile(`^[\w+]+://([^/]*@)?(localhost|127\.0\.0\.1)(:\d+)?(/|$)`)
+	localURL = regexp.MustCompile(`^[\w+]+://([^/]*@)?(localhost|127\.0\.0\.1)(:\d+)?(/|$)`)
 	// ownAddress matches the variables that hold an application's own URL.
 	ownAddress = regexp.MustCompile(`^((VITE_|(NEXT_|NUXT_)?PUBLIC_)?(APP|SITE)_URL|(NEXTAUTH|BETTER_AUTH|PUBLIC|ROOT)_URL|ORIGIN)$`)
 	plainPath  = regexp.MustCompile(`^[\w/-]*$`)
@@ -131,8 +130,8 @@ func (p *proposal) skipVariables(names []string, reason string) {
 
 func listVariables(names []string) string { return shortlist.Join(names, ", ", maxListedVariables) }
 
-// flagExampleSecrets points out the credentials that everyone with the repository knows.
-func (p *proposal) flagExampleSecrets(ctx context.Context, o Options) error {
+// refuseExampleSecrets fails for the credentials that everyone with the repository knows.
+func (p *proposal) refuseExampleSecrets(ctx context.Context, o Options) error {
 	if len(p.Config) == 0 {
 		return nil
 	}
@@ -148,7 +147,8 @@ func (p *proposal) flagExampleSecrets(ctx context.Context, o Options) error {
 		}
 	}
 	if published != nil {
-		p.addDecision("not secret, because the committed example has the same value: %s; write your own to the env file", listVariables(published))
+		return invalidOption(schema.OptionVariables, "not secret, because the committed example has the same value: %s; "+
+			"write your own to the env file, or delete the line", listVariables(published))
 	}
 	return nil
 }
@@ -168,25 +168,15 @@ func (p *proposal) overridesProductionValue(name string, imageEnv map[string]map
 		leavesVolume := isInVolume(own) && !isInVolume(given) && !isServer
 		isLaravelDefault := (name == "DB_CONNECTION" && r.TakesFromMesh("DB_URL")) || (name == "LOG_CHANNEL" && given == "stack")
 		return own != "" && own != given &&
-			(developmentSetting.MatchString(name+"="+given) || leavesVolume || isLaravelDefault || own == scaffold.DjangoSettingsModule)
+			(productionMode(name, given) != "" || leavesVolume || isLaravelDefault || own == scaffold.DjangoSettingsModule)
 	})
 }
 
-// flagDevelopmentValues points out the variables that look like a developer's. It prints no value.
-func (p *proposal) flagDevelopmentValues() {
-	var modes, addresses []string
-	for _, name := range slices.Sorted(maps.Keys(p.Config)) {
-		if developmentSetting.MatchString(name + "=" + p.Config[name]) {
-			modes = append(modes, name)
-		} else if localURL.MatchString(p.Config[name]) {
-			addresses = append(addresses, name)
-		}
-	}
-	if modes != nil {
-		p.addDecision("set for development, which can show secrets to visitors: %s; give production's values instead", listVariables(modes))
-	}
-	if addresses != nil {
-		p.addDecision("set to a localhost URL, which will not reach your machine: %s", listVariables(addresses))
+// flagLocalURLs points out the variables that name localhost. It prints no value.
+func (p *proposal) flagLocalURLs() {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(p.Config)), func(name string) bool { return !localURL.MatchString(p.Config[name]) })
+	if len(names) > 0 {
+		p.addDecision("set to a localhost URL, which will not reach your machine: %s", listVariables(names))
 	}
 }
 
