@@ -42,9 +42,11 @@ type Snapshot struct {
 	files map[string]worktree.File
 	// notSource holds the files that are uploaded, but are not the author's work, such as data.
 	notSource map[string]bool
+	sensitive sensitiveFiles
 }
 
-// List selects the files in dir that git would commit, except for untracked env files, other modules and the file private.
+// List selects the files in dir that git would commit, except for other modules, the file private, and untracked env files,
+// credentials, backups and dumps.
 func List(ctx context.Context, dir, private string) (*Snapshot, error) {
 	tree, err := worktree.List(ctx, dir)
 	if err != nil {
@@ -67,6 +69,13 @@ func List(ctx context.Context, dir, private string) (*Snapshot, error) {
 		}
 		delete(s.files, name)
 	}
+	if s.sensitive, err = findSensitiveFiles(s.files); err != nil {
+		return nil, err
+	}
+	for name := range s.sensitive {
+		delete(s.files, name)
+	}
+	s.note("not uploaded, because a deploy could publish it: %s; if a build needs a dump, add it to git", s.sensitive.describe())
 	s.note("not uploaded, because env files may hold secrets: %s; if a build needs one, add it to git", envFiles)
 	s.note("not uploaded, because a snapshot holds one module: %s", modules)
 	s.note("not uploaded, because the submodule is not checked out: %s; run git submodule update --init --recursive", tree.AbsentSubmodules)
@@ -135,6 +144,9 @@ func (s *Snapshot) Files() (plan.Files, error) {
 
 // Prepare leaves out the files that the module does not use, lists its data, and packs the result. It fails if that exceeds a limit.
 func (s *Snapshot) Prepare(ctx context.Context) error {
+	if err := s.sensitive.refuseSeeds(s.files, s.tree.InGit()); err != nil {
+		return err
+	}
 	read := s.recordReads()
 	module, err := s.expandModule(ctx)
 	if err != nil {
