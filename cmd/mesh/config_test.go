@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -55,30 +56,108 @@ func TestConfigIsDeployedAndRolledBack(t *testing.T) {
 	m.change("deploy shop --no-build --retry", "n2=1 n3=1")
 
 	m.run("config", "unset", "shop", "VERSION").wantStderr("has no variable VERSION")
-	m.run("config", "set", "shop", "DATABASE_URL=postgres://laptop").wantExit(exitDone).wantStderr("does not override")
-	m.run("config", "get", "shop", "DATABASE_URL").wantExit(exitDone).wantStdout("postgres://laptop\n")
+	m.run("config", "set", "shop", "OTHER_URL=postgres://laptop").wantExit(exitDone)
+	m.run("config", "get", "shop", "OTHER_URL").wantExit(exitDone).wantStdout("postgres://laptop\n")
 	m.run("audit", "ls", "-o", "json").wantStdout("config/get")
 	m.run("config", "get", "shop", "VERSION").wantExit(exitFailed).wantStderr("has no variable VERSION")
 	m.run("config", "set", "controller", "A=b").wantStderr("takes no config")
 	m.run("config", "set", "nosuch", "A=b").wantStderr("there is no module nosuch")
 }
 
-func TestConfigWarnsOfVariablesThatAComposeFileDoesNotUse(t *testing.T) {
+func TestConfigRefusesAVariableThatTheMeshProvides(t *testing.T) {
 	t.Parallel()
-	m := newMesh(t)
-	m.Hold(builtResult("shop", "1", func(m *schema.Manifest) {
-		web := &m.Resources[0]
-		m.Compose = &schema.BuiltCompose{EnvFiles: map[string][]string{web.ID: {"env.web."}}}
-		web.Env, web.Command = map[string]string{"LEVEL": "${config.OUTER :-${config.INNER%7D}"}, []string{"serve", "${config.ARGUMENT}"}
+	m := newShopMesh(t)
+	m.change("assign shop --node n2", "")
+	m.change("deploy shop --no-build", "n2=1")
+	const variable = "DATABASE_URL=postgres://canary/db"
+	for _, command := range []string{
+		"config set shop A=1 " + variable,
+		"config set shop --deploy -y " + variable,
+		"config set shop --previews " + variable,
+		"config import shop " + writeTempFile(t, "A=1\n"+variable),
+		"apply -y -f " + writeTempFile(t, `{"schema": 1, "config": [{"module": "shop", "plain": {"DATABASE_URL": "a"}}]}`),
+	} {
+		r := m.run(strings.Fields(command)...).wantStderr("would have no effect", `"DATABASE_URL": "${provision.sql.url}"`, "module.json")
+		if r.code == exitDone || strings.Contains(r.stdout+r.stderr, "canary") {
+			t.Errorf("%s: exit code %d, stderr %q; want a failure without the value", command, r.code, r.stderr)
+		}
+	}
+	m.run("config", "ls", "shop").wantStdout("no variables")
+	m.run("config", "ls", "shop", "--previews").wantStdout("no variables")
+
+	m.Hold(builtResult("shop", "2", nil))
+	m.run("config", "set", "shop", variable).wantExit(exitDone)
+}
+
+func TestConfigRefusesVariablesThatAComposeFileDoesNotUse(t *testing.T) {
+	t.Parallel()
+	m := newShopMesh(t)
+	build := func(version string, env map[string]string) {
+		m.Hold(builtResult("stack", version, func(m *schema.Manifest) {
+			web := &m.Resources[0]
+			m.Compose = &schema.BuiltCompose{EnvFiles: map[string][]string{web.ID: {"env.web."}}}
+			web.Env = env
+			web.Command = []string{"serve", "${config.ARGUMENT}"}
+		}))
+	}
+	build("1", map[string]string{"LEVEL": "${config.OUTER :-${config.INNER%7D}"})
+	m.run("config", "set", "stack", "OUTER=1", "INNER=1", "ARGUMENT=1", "env.web.A=1", "--plain").wantExit(exitDone)
+	m.run("config", "set", "stack", "LEVEL=1", "env.web.LEVEL=1", "env.worker.A=1", "env.web.B=1").wantExit(exitFailed).
+		wantStderr("LEVEL, env.web.LEVEL, env.worker.A would have no effect", "mesh launch --plain LEVEL=VALUE")
+	m.run("config", "get", "stack", "env.web.B").wantExit(exitFailed)
+	m.run("config", "set", "stack", "NEW=1", "--previews").wantExit(exitDone)
+
+	m.change("module grant stack network:bridge", "")
+	m.change("assign stack --node n2", "")
+	m.change("deploy stack --no-build", "")
+	build("2", nil)
+	m.run("config", "set", "stack", "OUTER=for the deployed build", "--plain").wantExit(exitDone)
+	m.change("deploy stack --no-build", "")
+	m.run("config", "ls", "stack").wantStdout("no container gets it")
+	m.run("config", "set", "stack", "INNER=2").wantExit(exitFailed)
+	m.run("config", "import", "stack", writeTempFile(t, "INNER=1\nARGUMENT=2")).wantExit(exitDone)
+}
+
+func TestArgumentsAndStandardInputReachTheDeclarationLiterally(t *testing.T) {
+	m := newGitMesh(t)
+	m.writeApp("shop", "shop", "", "")
+	m.repo.Commit("Add the shop")
+	m.mustRun("repo add "+m.repo.URL(), "assign shop --node n1", "deploy shop -y")
+	values := []string{"k7$Rv92xLq", "$Zp4", "pa$$word", "${A} $${B} ${secret.x} ${", `"quoted"`, "'it''s'", ` a # b \n=c `, "two\r\nlines\n"}
+	for _, plain := range []string{"--plain=true", "--plain=false"} {
+		for i, value := range values {
+			m.run("config", "set", "shop", fmt.Sprintf("ARGUMENT_%d=%s", i, value), plain).wantExit(exitDone)
+			m.runWithInput(t.Context(), value, nil, "config", "set", "shop", fmt.Sprint("INPUT_", i), plain).wantExit(exitDone)
+		}
+		m.mustRun("deploy shop -y")
+		got := m.container("n1", "shop").Env
+		for i, value := range values {
+			for _, name := range []string{fmt.Sprint("ARGUMENT_", i), fmt.Sprint("INPUT_", i)} {
+				if got[name] != value {
+					t.Errorf("%s with %s = %q, want %q", name, plain, got[name], value)
+				}
+			}
+		}
+	}
+}
+
+func TestSecretGiveRefusesValuesThatTheNodeWouldMisread(t *testing.T) {
+	t.Parallel()
+	m := newShopMesh(t)
+	m.Hold(builtResult("stack", "1", func(m *schema.Manifest) {
+		m.OwnSecrets = map[string]schema.OwnSecret{"env": {Path: "/etc/mesh/stack/env", Given: true}, "key": {Given: true}}
+		m.Resources[0].Env = map[string]string{"OWN": "1"}
+		m.Resources[0].EnvFiles = []string{"/etc/mesh/stack/env"}
+		m.Resources[0].EnvFileFormat = schema.EnvFileCompose
 	}))
-	if r := m.run("config", "set", "shop", "OUTER=1", "INNER=1", "ARGUMENT=1", "env.web.A=1").wantExit(exitDone); r.stderr != "" {
-		t.Errorf("stderr = %q, want no warning", r.stderr)
+	give := func(name, value string) result {
+		return m.runWithInput(t.Context(), value, nil, "secret", "give", "stack", name, "--node", "n2")
 	}
-	m.run("config", "set", "shop", "LEVEL=1", "env.worker.A=1").wantExit(exitDone).wantStderr("gives LEVEL to no", "gives env.worker.A to no")
-	m.run("config", "ls", "shop").wantStdout("no container gets it")
-	if r := m.run("config", "set", "shop", "NEW=1", "--previews").wantExit(exitDone); r.stderr != "" {
-		t.Errorf("stderr for previews = %q, want no warning", r.stderr)
-	}
+	give("key", sealedEnv).wantExit(exitUsage).wantStderr("sops decrypt FILE | mesh secret give stack key --node n2")
+	give("env", "A=1\nPASSWORD=k7$Rv92xLq\n").wantExit(exitUsage).wantStderr("dropped from PASSWORD;")
+	m.run("secret", "ls", "stack").wantStdout("no secrets")
+	give("key", "PASSWORD=k7$Rv92xLq").wantExit(exitDone)
+	give("env", "# note\nA=${OWN}\nPASSWORD='k7$Rv92xLq'\n").wantExit(exitDone)
 }
 
 func TestSecretConfigIsNeverShownOrStoredAsText(t *testing.T) {
@@ -117,19 +196,20 @@ func TestConfigImportReadsFilesAsComposeDoes(t *testing.T) {
 		return m.run("config", "import", "shop", file, "--plain", "-o", "json")
 	}
 	config := decodeOutput[api.Config](importFile("\ufeff" + strings.Join([]string{
-		"FIRST=1", "# a comment", "export EXPORTED=2", "COMMENTED=3 # three", "HASH=a#b", `SINGLE='$FIRST \n'`, `DOUBLE="${FIRST}\t$$"`,
-		`LINES="one`, `two"`, "EMPTY=", "UNSET=${PATH}", "",
+		"FIRST=1", "# a comment", "export EXPORTED=2", "COMMENTED=3 # three", "HASH=a#b", `SINGLE='$FIRST \n'`, `DOUBLE="${FIRST}\t\$"`,
+		`LINES="one`, `two"`, "EMPTY=", "",
 	}, "\r\n")).wantExit(exitDone))
 	got := map[string]string{}
 	for _, v := range config.Variables {
 		got[v.Name] = v.Value
 	}
 	want := map[string]string{
-		"FIRST": "1", "EXPORTED": "2", "COMMENTED": "3", "HASH": "a#b", "SINGLE": `$FIRST \n`, "DOUBLE": "1\t$", "LINES": "one\r\ntwo", "EMPTY": "", "UNSET": "",
+		"FIRST": "1", "EXPORTED": "2", "COMMENTED": "3", "HASH": "a#b", "SINGLE": `$FIRST \n`, "DOUBLE": "1\t$", "LINES": "one\ntwo", "EMPTY": "",
 	}
 	if !maps.Equal(got, want) {
 		t.Errorf("config = %q, want %q", got, want)
 	}
+	importFile("A=1\nUNSET=${PATH}\nDOUBLED=pa$$word\n").wantExit(exitUsage).wantStderr("dropped from DOUBLED, UNSET;")
 	if r := importFile("A=1\nB=\"canary\n").wantExit(exitUsage).wantStderr(".env: line 2: unterminated"); strings.Contains(r.stderr, "canary") {
 		t.Errorf("the error quotes a value: %s", r.stderr)
 	}

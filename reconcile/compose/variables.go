@@ -137,9 +137,15 @@ func UnusedVariables(document schema.Manifest, variables []string) []string {
 			}
 		}
 	}
-	var prefixes []string
 	for _, r := range document.Resources {
-		prefixes = append(prefixes, document.Compose.EnvFiles[r.ID]...)
+		for _, prefix := range document.Compose.EnvFiles[r.ID] {
+			for _, variable := range variables {
+				name, found := nameInEnvFile(variable, prefix)
+				if _, isOverridden := r.Env[name]; found && !isOverridden {
+					referenced[variable] = true
+				}
+			}
+		}
 		for _, text := range r.Env {
 			scan(text)
 		}
@@ -154,12 +160,7 @@ func UnusedVariables(document schema.Manifest, variables []string) []string {
 			}
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(variables), func(variable string) bool {
-		return referenced[variable] || slices.ContainsFunc(prefixes, func(prefix string) bool {
-			_, found := nameInEnvFile(variable, prefix)
-			return found
-		})
-	})
+	return slices.DeleteFunc(slices.Clone(variables), func(variable string) bool { return referenced[variable] })
 }
 
 // interpolate returns text without references to the config. omit is set if an optional variable has left it empty.

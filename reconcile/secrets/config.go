@@ -13,7 +13,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/internal/protocol/configlimits"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -117,9 +116,7 @@ func (s *Secrets) listConfig(ctx context.Context, c *extension.MethodContext, in
 	}
 	out := api.Config{Variables: []api.ConfigVariable{}}
 	names, document := slices.Sorted(maps.Keys(config)), mesh.Manifests[in.Module].Document
-	unused := slices.DeleteFunc(compose.UnusedVariables(document, names), func(name string) bool {
-		return slices.Contains(document.BuildVariables, name) || (document.BuildVariables != nil && buildrules.IsPublicVariable(name))
-	})
+	unused := unusedVariables(document, names)
 	for _, name := range names {
 		v := api.ConfigVariable{Name: name, Plain: config[name].Plain, Changed: config[name].Changed}
 		v.Shadowed = slices.ContainsFunc(document.Resources, func(r schema.Resource) bool { return r.TakesFromMesh(name) })
@@ -148,6 +145,9 @@ func (s *Secrets) changeConfig(ctx context.Context, c *extension.MethodContext, 
 	}
 	mesh, config, err := readCurrentConfig(ctx, c.Tx, in.ConfigRef)
 	if err != nil {
+		return out, err
+	}
+	if err := s.refuseIneffectiveVariables(ctx, c.Tx, mesh, config, in); err != nil {
 		return out, err
 	}
 	changed, err := s.editConfig(config, in, c.Caller.Name, c.Clock.Now().UTC())

@@ -87,6 +87,9 @@ func (s *Secrets) setOperatorSecret(ctx context.Context, c *extension.Context, t
 	if len(in.Value) == 0 || len(in.Value) > maxValueBytes {
 		return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf("the secret value must be 1 to %d bytes long", maxValueBytes)}
 	}
+	if err := checkGivenValue(ctx, tx, in); err != nil {
+		return err
+	}
 	if in.Previews {
 		return s.giveToPreviews(ctx, c, tx, in)
 	}

@@ -108,10 +108,8 @@ func (r *request) planConfig(blamed string, in api.ConfigChangeIn) (*plan, error
 	p := callPlan("Change the config of "+m.Module, "Save", r.backToTab("Settings"), api.ConfigChange, in)
 	for _, name := range slices.Sorted(maps.Keys(in.Set)) {
 		step := planStep{Title: "add " + name, Detail: "(secret)"}
-		if i := slices.IndexFunc(current.Variables, func(v api.ConfigVariable) bool { return v.Name == name }); i >= 0 {
-			if step.Title = "replace " + name; current.Variables[i].Shadowed {
-				p.warn(name+" has no effect", "module.json takes it from a provision, a secret or a route")
-			}
+		if slices.ContainsFunc(current.Variables, func(v api.ConfigVariable) bool { return v.Name == name }) {
+			step.Title = "replace " + name
 		}
 		if in.Plain || in.Set[name] == "" {
 			step.Detail = cmp.Or(in.Set[name], "(empty)")

@@ -27,7 +27,7 @@ func configCommand(a *cli.App) *cobra.Command {
 		Long: "Set variables for all of a module's containers and jobs, without declaring them in module.json. They\n" +
 			"override its literal \"env\" values, but none that refers to a provision, a secret or a route. Values are\n" +
 			"stored encrypted and not listed, unless they were set with --plain. In a Compose module, they only\n" +
-			"fill ${NAME} and env_file.\n\n" +
+			"fill ${NAME} and env_file. A variable that would have no effect is refused.\n\n" +
 			"A change is pending until the next deploy. With --deploy, it is dropped if you decline the plan, and set\n" +
 			"aside if the deploy fails. A rollback restores the earlier release's config, unless it has --keep-config.\n" +
 			"Inside a module's directory, MODULE can be left out.",
@@ -47,15 +47,12 @@ func configCommand(a *cli.App) *cobra.Command {
 	fromFile := configChangeCommand(a, &cobra.Command{
 		Use: "import MODULE FILE", Short: "Set the variables of a .env file, read as Docker Compose does, or of a JSON object",
 		Long: "Set the variables of a .env file, read as Docker Compose does, or of a JSON object. If the file is\n" +
-			"encrypted with SOPS, the command runs your sops on it.",
+			"encrypted with SOPS, the command runs your sops on it. A reference to an earlier line expands. Put a value\n" +
+			"with any other $ in single quotes.",
 		Example: "  mesh config import shop .env", Args: cobra.ExactArgs(2),
 	}, func(ctx context.Context, args []string, in *api.ConfigChangeIn) (err error) {
-		var warnings []string
-		if in.Set, warnings, err = composefile.DecryptEnvFile(ctx, args[0]); err != nil {
+		if in.Set, err = composefile.DecryptEnvFile(ctx, args[0]); err != nil {
 			return cli.UsageError("%v", err)
-		}
-		for _, warning := range warnings {
-			fmt.Fprintln(a.Stderr, "warning: "+warning)
 		}
 		return nil
 	})
@@ -127,7 +124,6 @@ func changeConfig(ctx context.Context, a *cli.App, client *apiclient.Client, opt
 	if err != nil {
 		return err
 	}
-	warnOfIneffectiveVariables(a, config, options.Set)
 	return a.PrintResult(config, func() {
 		changed := cli.Pluralize(len(options.Set)+len(options.Unset), "variable")
 		if options.Previews {
@@ -139,28 +135,10 @@ func changeConfig(ctx context.Context, a *cli.App, client *apiclient.Client, opt
 }
 
 func deployConfig(ctx context.Context, a *cli.App, client *apiclient.Client, in api.ConfigChangeIn) error {
-	err := deployChange(ctx, a, client, in.Module, api.DeployChange{Config: &in}, func() error {
+	return deployChange(ctx, a, client, in.Module, api.DeployChange{Config: &in}, func() error {
 		_, err := api.ConfigChange.Do(ctx, client, in)
 		return err
 	})
-	if err != nil {
-		return err
-	}
-	config, _ := api.ConfigList.Do(ctx, client, in.ConfigRef) // a role that cannot read the config gets no warnings
-	warnOfIneffectiveVariables(a, config, in.Set)
-	return nil
-}
-
-func warnOfIneffectiveVariables(a *cli.App, config api.Config, set map[string]string) {
-	for _, v := range config.Variables {
-		switch _, wasSet := set[v.Name]; {
-		case wasSet && v.Shadowed:
-			fmt.Fprintf(a.Stderr, "warning: module.json takes %s from a provision, a secret or a route, which the config does not override\n", v.Name)
-		case wasSet && v.Unused:
-			fmt.Fprintf(a.Stderr, "warning: the last build's Compose file gives %s to no container; use it in a service, "+
-				"or set it in compose.variables of module.json if it decides an image, a port or a build argument\n", v.Name)
-		}
-	}
 }
 
 func configListCommand(a *cli.App) *cobra.Command {

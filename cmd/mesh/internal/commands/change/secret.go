@@ -14,7 +14,6 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
 	"github.com/mesh-control/mesh/internal/hint"
-	"github.com/mesh-control/mesh/internal/project/sopsfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -45,9 +44,6 @@ func secretCommand(a *cli.App) *cobra.Command {
 					return err
 				}
 				warnTrailingNewline(a.Stderr, value)
-				if sopsfile.HasCiphertext(value) {
-					fmt.Fprintln(a.Stderr, "warning: the value is a SOPS file, and was not decrypted; to give its plaintext, pipe sops decrypt into this command")
-				}
 				if in.Previews {
 					return a.PrintDone("secret %s is set for the previews of %s; each gets it with its next deploy", in.Name, in.Module)
 				}
