@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 )
 
 // Prepare authorises and validates a call, so that a stored operation can make it part of another transaction. run calls the
@@ -40,7 +41,9 @@ func (h *Host) newNestedCall(caller Caller, path string, body []byte) (*apiCall,
 }
 
 func (c *apiCall) nestedContext(tx pgx.Tx) *MethodContext {
-	return &MethodContext{Context: c.host.contexts[c.method.owner], Tx: tx, Caller: c.caller, Scope: c.scope}
+	callContext := *c.host.contexts[c.method.owner]
+	callContext.Parent = c.parent
+	return &MethodContext{Context: &callContext, Tx: tx, Caller: c.caller, Scope: c.scope}
 }
 
 // Within returns an API whose calls are authorised, run and audited in tx, and an IAM that reads from tx. It is for calls that
@@ -59,6 +62,13 @@ type nestedCaller struct {
 	caller Caller
 	iam    IAM
 	dryRun bool
+	parent parent.Operation
+}
+
+// WithParent implements [parent.Carrier].
+func (c nestedCaller) WithParent(operation parent.Operation) api.Caller {
+	c.parent = operation
+	return c
 }
 
 func (c nestedCaller) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
@@ -67,6 +77,7 @@ func (c nestedCaller) Post(ctx context.Context, path string, body []byte) ([]byt
 		return nil, err
 	}
 	call.iam = c.iam
+	call.parent = c.parent
 	if err := call.decodeAndCheckRequest(ctx); err != nil {
 		return nil, err
 	}

@@ -147,7 +147,7 @@ func (s *Secrets) changeConfig(ctx context.Context, c *extension.MethodContext, 
 	if err != nil {
 		return out, err
 	}
-	if err := s.refuseIneffectiveVariables(ctx, c.Tx, mesh, config, in); err != nil {
+	if err := s.refuseIneffectiveVariables(ctx, c, mesh.Manifests[in.Module].Document, config, in); err != nil {
 		return out, err
 	}
 	changed, err := s.editConfig(config, in, c.Caller.Name, c.Clock.Now().UTC())

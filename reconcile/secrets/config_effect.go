@@ -17,20 +17,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// ConfigAllowance lists the variables without effect that a change of a config may set. By default it may set none.
-type ConfigAllowance struct {
-	Unused   bool // see [api.ConfigVariable.Unused]
-	Shadowed bool // see [api.ConfigVariable.Shadowed]
-}
-
-type allowanceKey struct{}
-
-// Apply returns a context for the calls of [api.ConfigChange] within the controller. It is for a caller whose variables belong to a
-// commit that may not be built yet, so that the module's manifests cannot show their effect.
-func (a ConfigAllowance) Apply(ctx context.Context) context.Context {
-	return context.WithValue(ctx, allowanceKey{}, a)
-}
-
 func isBuildVariable(document schema.Manifest, name string) bool {
 	return slices.Contains(document.BuildVariables, name) || (document.BuildVariables != nil && buildrules.IsPublicVariable(name))
 }
@@ -55,15 +41,13 @@ func shadowedVariables(document schema.Manifest, names []string) []string {
 
 // refuseIneffectiveVariables fails if a change sets a variable that has no effect on the module's newest build, nor on a deployed one.
 // A variable may stay unused with the value that it has, because a Compose project's .env is imported whole.
-func (s *Secrets) refuseIneffectiveVariables(ctx context.Context, q extension.Queryer, mesh compose.Mesh, config storedConfig, in api.ConfigChangeIn) error {
-	newest := mesh.Manifests[in.Module].Document
-	allowed, _ := ctx.Value(allowanceKey{}).(ConfigAllowance)
+func (s *Secrets) refuseIneffectiveVariables(ctx context.Context, c *extension.MethodContext, newest schema.Manifest, config storedConfig, in api.ConfigChangeIn) error {
 	names := slices.Sorted(maps.Keys(in.Set))
 	var shadowed, unused []string
-	if !allowed.Shadowed {
+	if !c.Parent.Config.AllowShadowed {
 		shadowed = shadowedVariables(newest, names)
 	}
-	if !allowed.Unused && !in.Previews { // each preview has its own Compose file
+	if !c.Parent.Config.AllowUnused && !in.Previews { // each preview has its own Compose file
 		unused = slices.DeleteFunc(unusedVariables(newest, names), func(name string) bool {
 			old, err := s.openVariable(in.Module, name, config[name])
 			return err == nil && old == in.Set[name]
@@ -72,7 +56,7 @@ func (s *Secrets) refuseIneffectiveVariables(ctx context.Context, q extension.Qu
 	if len(shadowed)+len(unused) == 0 {
 		return nil
 	}
-	deployed, err := readDeployedManifests(ctx, q, in.Module)
+	deployed, err := readDeployedManifests(ctx, c.Tx, in.Module)
 	if err != nil {
 		return err
 	}

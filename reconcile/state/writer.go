@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/project/sopsfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 )
 
 // writer changes the managed lists through the API methods of their commands, which check permissions and write the audit log.
@@ -61,13 +61,13 @@ func (w *writer) editConfig(config api.ConfigRef) *configEdit {
 
 func flushConfigs(ctx context.Context, w *writer) error {
 	// A file may be shared by modules, and may precede the commit that uses a variable. A plan also precedes the builds of its commit.
-	ctx = secrets.ConfigAllowance{Unused: true, Shadowed: w.dryRun}.Apply(ctx)
+	client := parent.Operation{Config: parent.Config{AllowUnused: true, AllowShadowed: w.dryRun}}.Client(w.calls)
 	for config, edit := range w.configs {
 		for _, in := range []api.ConfigChangeIn{{ConfigRef: config, Set: edit.plain, Plain: true, Unset: edit.unset}, {ConfigRef: config, Set: edit.secret}} {
 			if len(in.Set)+len(in.Unset) == 0 {
 				continue
 			}
-			if err := call(ctx, w, api.ConfigChange, in); err != nil {
+			if _, err := api.ConfigChange.Do(ctx, client, in); err != nil {
 				return nameError("config", compose.ConfigOwner(config), err)
 			}
 		}

@@ -21,6 +21,8 @@ type Operation struct {
 	Selection *Selection
 	// Part replaces the file of state/plan and state/apply.
 	Part *Part
+	// Config applies to config/change.
+	Config Config
 	// Holder names the run whose held modules the call may change; see moduledata.AsHolder.
 	Holder string
 }
@@ -54,6 +56,13 @@ type Release struct {
 	OnStart func(tx pgx.Tx, id int64) error
 	// KeepsProtection is set for a change whose plan nobody reviews. Its routes keep their deployed passwords and conditions.
 	KeepsProtection bool
+}
+
+// Config lets a change set variables that have no effect on the module's builds so far. It is for variables that belong to a commit
+// which may not be built yet.
+type Config struct {
+	AllowUnused   bool // see [api.ConfigVariable.Unused]
+	AllowShadowed bool // see [api.ConfigVariable.Shadowed]
 }
 
 // Selection limits a plan or a push to some modules. The others keep their pushed versions, and do not affect the hashes.

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/reconcile/tenancy"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -91,7 +91,7 @@ func (s *service) startLaunch(ctx context.Context, c *extension.MethodContext, i
 	if err := checkLaunchPool(ctx, c, in, before); err != nil {
 		return api.Operation{}, err
 	}
-	encoded, err := json.Marshal(launchSecrets{in.Config, in.Credential})
+	secrets, err := json.Marshal(launchSecrets{in.Config, in.Credential})
 	if err != nil {
 		return api.Operation{}, err
 	}
@@ -108,15 +108,15 @@ func (s *service) startLaunch(ctx context.Context, c *extension.MethodContext, i
 	if err != nil {
 		return api.Operation{}, err
 	}
-	return op.Operation, c.Secrets.Put(ctx, c.Tx, extension.Secret{Name: op.key()}, encoded)
+	return op.Operation, c.Secrets.Put(ctx, c.Tx, extension.Secret{Name: op.key()}, secrets)
 }
 
-func readLaunchSecrets(ctx context.Context, r *runner) (found launchSecrets, _ error) {
+func readLaunchSecrets(ctx context.Context, r *runner) (secrets launchSecrets, _ error) {
 	stored, err := r.Secrets.Resolve(ctx, extension.Secret{Name: r.key()})
 	if err == nil {
-		err = json.Unmarshal(stored, &found)
+		err = json.Unmarshal(stored, &secrets)
 	}
-	return found, err
+	return secrets, err
 }
 
 func (l *launch) cleanUp(ctx context.Context, c *extension.Context, tx pgx.Tx, op *operation) error {
@@ -161,9 +161,9 @@ func (l *launch) addRepository(ctx context.Context, r *runner) error {
 		}
 	}
 	l.URL = repository.URL
-	stored, err := readLaunchSecrets(ctx, r)
-	if err == nil && stored.Credential != nil {
-		_, err = api.RepositoryCredential.Do(ctx, client, api.RepositoryCredentialIn{URL: l.URL, Credential: *stored.Credential})
+	secrets, err := readLaunchSecrets(ctx, r)
+	if err == nil && secrets.Credential != nil {
+		_, err = api.RepositoryCredential.Do(ctx, client, api.RepositoryCredentialIn{URL: l.URL, Credential: *secrets.Credential})
 	}
 	if err == nil && len(l.Launch.Files) > 0 {
 		_, err = api.RepositoryGenerate.Do(ctx, client, api.GeneratedFiles{URL: l.URL, Files: l.Launch.Files})
@@ -264,14 +264,14 @@ func (l *launch) configure(ctx context.Context, r *runner) error {
 			return err
 		}
 	}
-	stored, err := readLaunchSecrets(ctx, r)
+	secrets, err := readLaunchSecrets(ctx, r)
 	if err != nil {
 		return err
 	}
-	if len(stored.Config) > 0 {
+	if len(secrets.Config) > 0 {
 		// The launch's plan has chosen the variables for the source that is about to be built.
-		beforeBuild := secrets.ConfigAllowance{Unused: true, Shadowed: true}.Apply(ctx)
-		if _, err := api.ConfigChange.Do(beforeBuild, r.asRequester(), api.ConfigChangeIn{Module: r.Module, Set: stored.Config}); err != nil {
+		client := parent.Operation{Config: parent.Config{AllowUnused: true, AllowShadowed: true}}.Client(r.asRequester())
+		if _, err := api.ConfigChange.Do(ctx, client, api.ConfigChangeIn{Module: r.Module, Set: secrets.Config}); err != nil {
 			return err
 		}
 	}
