@@ -366,7 +366,7 @@ func (c Config) secretsKey() []byte {
 func (c Config) newSecretStore() *secrets.Secrets {
 	public, _ := c.RegistryKey.Public().(ed25519.PublicKey)
 	return secrets.New(secrets.Config{
-		Broker: c.ownBroker(), DeployedConfigs: releases.DeployedConfigs,
+		Broker: c.ownBroker(), DeployedConfigs: releases.DeployedConfigs, DeployedManifests: releases.DeployedManifests,
 		Mesh: c.Mesh, Key: c.secretsKey(), Pushes: modulesAllowedToPushImages(), TokenKey: pki.KeyFingerprint(public),
 		Token: func(subject string, push bool) string { return registries.Token(c.RegistryKey, subject, push) },
 	})

@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -56,7 +55,7 @@ func (s *Secrets) refuseIneffectiveVariables(ctx context.Context, c *extension.M
 	if len(shadowed)+len(unused) == 0 {
 		return nil
 	}
-	deployed, err := readDeployedManifests(ctx, c.Tx, in.Module)
+	deployed, err := s.readDeployedManifests(ctx, c.Tx, in.Module)
 	if err != nil {
 		return err
 	}
@@ -73,16 +72,15 @@ func (s *Secrets) refuseIneffectiveVariables(ctx context.Context, c *extension.M
 	return nil
 }
 
-func readDeployedManifests(ctx context.Context, q extension.Queryer, module string) (map[string]schema.Manifest, error) {
-	versions, err := replicas.Versions(ctx, q, module)
+func (s *Secrets) readDeployedManifests(ctx context.Context, q extension.Queryer, module string) (map[string]schema.Manifest, error) {
+	if s.config.DeployedManifests == nil {
+		return map[string]schema.Manifest{}, nil
+	}
+	digests, err := s.config.DeployedManifests(ctx, q, module)
 	if err != nil {
 		return nil, err
 	}
-	digests := map[string]bool{}
-	for _, version := range versions {
-		digests[version.Manifest] = true
-	}
-	return inventory.Documents(ctx, q, slices.Collect(maps.Keys(digests)))
+	return inventory.Documents(ctx, q, digests)
 }
 
 const maxListedVariables = 10

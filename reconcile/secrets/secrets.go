@@ -30,6 +30,8 @@ type Config struct {
 	TokenKey string
 	// DeployedConfigs returns the revisions of a module's config that its nodes have. If it is nil, no change is marked as pending.
 	DeployedConfigs func(ctx context.Context, q extension.Queryer, module string) ([]int, error)
+	// DeployedManifests returns the digests of a module's manifests that its nodes have. It may be nil.
+	DeployedManifests func(ctx context.Context, q extension.Queryer, module string) ([]string, error)
 }
 
 // Secrets generates, seals and stores secrets.
