@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/tenancy"
 	"github.com/mesh-control/mesh/schema"
@@ -268,14 +269,10 @@ func (l *launch) configure(ctx context.Context, r *runner) error {
 		return err
 	}
 	if len(secrets.Config) > 0 {
-		config, err := api.ConfigChange.Do(ctx, r.asRequester(), api.ConfigChangeIn{Module: r.Module, Set: secrets.Config})
-		if err != nil {
+		// The launch's plan has chosen the variables for the source that is about to be built.
+		client := parent.Operation{Config: parent.Config{AllowUnused: true, AllowShadowed: true}}.Client(r.asRequester())
+		if _, err := api.ConfigChange.Do(ctx, client, api.ConfigChangeIn{Module: r.Module, Set: secrets.Config}); err != nil {
 			return err
-		}
-		for _, v := range config.Variables {
-			if _, wasSet := secrets.Config[v.Name]; wasSet && v.Shadowed {
-				r.note("warning: module.json takes %s from a provision, a secret or a route, which the config does not override", v.Name)
-			}
 		}
 	}
 	if missing := l.Launch.Missing; len(missing) > 0 {
