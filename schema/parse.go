@@ -70,9 +70,12 @@ func ParseMesh(file string, data []byte) (*Mesh, error) {
 // parseDocument scans data, checks its structure and values, decodes it into a T, and calls validate for the
 // semantic checks. Each step skips the values that earlier steps rejected.
 func parseDocument[T any](file string, data []byte, doc documentKind, validate func(*checker, *T)) (*T, error) {
-	limit := scanLimits{maxDocumentBytes, maxItems}
+	limit := scanLimits{bytes: maxDocumentBytes, items: maxItems}
 	if doc == documentModule {
-		limit = scanLimits{maxModuleBytes, maxModuleItems}
+		limit = scanLimits{bytes: maxModuleBytes, items: maxModuleItems}
+	}
+	if doc == documentMesh {
+		limit.values = maxMeshValues
 	}
 	found := &errorCollector{}
 	root := scanJSON(data, limit, found)

@@ -9,7 +9,7 @@ import (
 // checkReportBothWays validates a report with and without CUE.
 func checkReportBothWays(text string) (ordinary, valid bool) {
 	found := &errorCollector{}
-	root := scanJSON([]byte(text), scanLimits{maxDocumentBytes, maxItems}, found)
+	root := scanJSON([]byte(text), scanLimits{bytes: maxDocumentBytes, items: maxItems}, found)
 	if root == nil {
 		return false, false
 	}

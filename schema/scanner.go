@@ -17,8 +17,9 @@ const (
 	maxModuleBytes   = 256 << 10
 	maxDocumentBytes = 16 << 20
 	maxDepth         = 64
-	maxModuleItems   = 4096    // maximum entries in one list or object of a module.json
-	maxItems         = 100_000 // maximum entries in one list or object of any document but module.json
+	maxModuleItems   = 4096      // maximum entries in one list or object of a module.json
+	maxItems         = 100_000   // maximum entries in one list or object of any document but module.json
+	maxMeshValues    = 1_000_000 // in a whole mesh.json, because each takes over 100 bytes of memory
 	maxSafeInteger   = 1<<53 - 1
 )
 
@@ -30,8 +31,9 @@ const (
 
 // scanLimits holds the size limits for one document type.
 type scanLimits struct {
-	bytes int
-	items int
+	bytes  int
+	items  int
+	values int // 0 for no limit
 }
 
 // jsonNode is a JSON value and its position in the source text.
@@ -147,11 +149,12 @@ func quote(s string) string { return strconv.Quote(truncate(s)) }
 
 // scanner parses JSON into a tree of jsonNode values. It is stricter than encoding/json.
 type scanner struct {
-	data  []byte
-	dec   *jsontext.Decoder
-	limit scanLimits
-	errs  *errorCollector
-	spare []jsonNode // allocated together, and not yet used
+	data   []byte
+	dec    *jsontext.Decoder
+	limit  scanLimits
+	errs   *errorCollector
+	spare  []jsonNode // allocated together, and not yet used
+	values int
 }
 
 // addChild appends an empty node to parent.
@@ -262,6 +265,11 @@ func (s *scanner) scanValue(n *jsonNode, depth int) error {
 	n.kind = token.Kind()
 	if depth > maxDepth {
 		s.errs.add(n.start, n.path(), "nested more than %d deep", maxDepth)
+		return errStop
+	}
+	s.values++
+	if s.limit.values > 0 && s.values > s.limit.values {
+		s.errs.add(n.start, "", "the document has more than %d values", s.limit.values)
 		return errStop
 	}
 	switch n.kind {

@@ -123,7 +123,12 @@ var checkedSeparately = map[reflect.Type]bool{
 	reflect.TypeFor[MeshRepository](): true, reflect.TypeFor[MeshNode](): true, reflect.TypeFor[MeshAssignment](): true,
 	reflect.TypeFor[MeshPlacement](): true, reflect.TypeFor[MeshEnvironment](): true, reflect.TypeFor[MeshPool](): true,
 	reflect.TypeFor[MeshQuota](): true, reflect.TypeFor[MeshShare](): true, reflect.TypeFor[MeshSharedHost](): true,
-	reflect.TypeFor[MeshDomain](): true, reflect.TypeFor[MeshCount](): true,
+	reflect.TypeFor[MeshDomain](): true, reflect.TypeFor[MeshCount](): true, reflect.TypeFor[MeshConfig](): true,
+	reflect.TypeFor[MeshEnvFile](): true, reflect.TypeFor[MeshSecret](): true, reflect.TypeFor[MeshPassword](): true,
+	reflect.TypeFor[MeshAddressList](): true, reflect.TypeFor[MeshForwardAuth](): true, reflect.TypeFor[MeshPath](): true,
+	reflect.TypeFor[MeshGrant](): true, reflect.TypeFor[MeshTrust](): true, reflect.TypeFor[MeshMirror](): true,
+	reflect.TypeFor[MeshWebhook](): true, reflect.TypeFor[MeshRole](): true, reflect.TypeFor[MeshOperator](): true,
+	reflect.TypeFor[MeshGroup](): true,
 }
 
 // definitionNameFor returns the name of the CUE definition that validates the JSON object n.
@@ -185,6 +190,9 @@ func definitionNameFor(n *jsonNode, s *jsonShape, doc documentKind) string {
 func (c *checker) checkAgainstDefinition(n *jsonNode, s *jsonShape, path string, doc documentKind) {
 	if s.goType == reflect.TypeFor[Manifest]() {
 		doc = documentManifest
+	}
+	if doc == documentMesh {
+		c.checkMeshEntrySize(n, s)
 	}
 	var nestedChecks []func()
 	expr := c.toCUEExpr(n, s, path, doc, &nestedChecks, true)
@@ -298,6 +306,10 @@ func (c *checker) toCUEExpr(n *jsonNode, s *jsonShape, path string, doc document
 				childShape = s.fields[child.key]
 			}
 			if child.rejected || childShape == nil {
+				continue
+			}
+			if isAddressList(s, child) { // checked in Go, which is much quicker
+				object.Elts = append(object.Elts, &ast.Field{Label: ast.NewString(child.key), Value: &ast.ListLit{}})
 				continue
 			}
 			if e := c.toCUEExpr(child, childShape, appendJSONPath(path, child.key), doc, nestedChecks, false); e != nil {
