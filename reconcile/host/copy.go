@@ -122,7 +122,7 @@ func (t *fileTransfer) send(root *os.Root, name string, stdio stream.Stdio) erro
 	if err != nil {
 		return fmt.Errorf("read %s: %w", t.Path, err)
 	}
-	for _, warning := range source.Warnings(t.inUse) {
+	for _, warning := range source.Warnings() {
 		fmt.Fprintln(stdio.Stderr, "warning: "+warning)
 	}
 	return source.Send(stdio.Stdout, nil)

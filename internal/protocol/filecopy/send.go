@@ -108,15 +108,18 @@ func (s *Source) addChildren(name string) error {
 
 // open does not block if the entry has been replaced with a pipe.
 func (s *Source) open(name string) (*os.File, error) {
-	file := path.Join(s.path, name)
-	if s.list.isJournal(name) {
-		file = s.path + name
-	}
-	return s.root.OpenFile(file, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	return s.root.OpenFile(s.pathOf(name), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 }
 
-// Warnings describes what the copy will lack. inUse means that an application may be writing to the files.
-func (s *Source) Warnings(inUse bool) (warnings []string) {
+func (s *Source) pathOf(name string) string {
+	if s.list.isJournal(name) {
+		return s.path + name
+	}
+	return path.Join(s.path, name)
+}
+
+// Warnings describes what the copy will lack.
+func (s *Source) Warnings() (warnings []string) {
 	if len(s.special) > 0 {
 		warnings = append(warnings, "sockets, pipes and devices are not copied: "+shortlist.Join(s.special, ", ", maxNamed))
 	}
@@ -129,27 +132,24 @@ func (s *Source) Warnings(inUse bool) (warnings []string) {
 	if len(absolute) > 0 {
 		warnings = append(warnings, "these are links to absolute paths, whose content is not copied: "+shortlist.Join(absolute, ", ", maxNamed))
 	}
-	isDatabase := func(e entry) bool {
-		return slices.Contains(mountdata.ServerFiles, path.Base(e.name)) || mountdata.IsDatabase(s.root, path.Join(s.path, e.name))
-	}
-	if inUse && slices.ContainsFunc(s.list.entries, isDatabase) {
-		warnings = append(warnings, "the copy of a database that is in use can be inconsistent; stop the module first")
-	}
 	return warnings
 }
 
-// Send writes the stream that [Receive] reads. progress may be nil.
+// Send writes the stream that [Receive] reads. progress may be nil. It fails if a database changes meanwhile.
 func (s *Source) Send(to io.Writer, progress Progress) error {
+	databases := s.statDatabases()
 	buffered := bufio.NewWriterSize(to, 32<<10)
 	archive, sent := tar.NewWriter(buffered), progress.meter(s.list.bytes)
 	if err := s.list.write(archive); err != nil {
 		return err
 	}
-	for _, e := range s.list.entries {
-		if e.kind != tar.TypeReg {
-			continue
+	regular := slices.DeleteFunc(slices.Clone(s.list.entries), func(e entry) bool { return e.kind != tar.TypeReg })
+	for i, e := range regular {
+		watched := databases.only(s.pathOf(e.name))
+		if i == len(regular)-1 {
+			watched = databases
 		}
-		if err := s.sendFile(archive, e.name, sent); err != nil {
+		if err := s.sendFile(archive, e.name, watched, sent); err != nil {
 			return fmt.Errorf("send %s: %w", path.Join(s.list.name, e.name), err)
 		}
 	}
@@ -158,7 +158,11 @@ func (s *Source) Send(to io.Writer, progress Progress) error {
 
 var errChanged = errors.New("it has changed during the copy; try again")
 
-func (s *Source) sendFile(archive *tar.Writer, name string, sent io.Writer) error {
+// sendFile withholds the file's last byte if a watched file has changed, so that the receiver fails too.
+func (s *Source) sendFile(archive *tar.Writer, name string, watched databaseFiles, sent io.Writer) error {
+	if err := s.checkUnchanged(watched); err != nil {
+		return err
+	}
 	file, err := s.open(name)
 	if errors.Is(err, fs.ErrNotExist) && name != "." {
 		return archive.WriteHeader(&tar.Header{Name: name, Typeflag: typeDeleted})
@@ -177,7 +181,20 @@ func (s *Source) sendFile(archive *tar.Writer, name string, sent io.Writer) erro
 	if err := archive.WriteHeader(&tar.Header{Name: name, Typeflag: tar.TypeReg, Size: info.Size(), ModTime: info.ModTime()}); err != nil {
 		return err
 	}
-	if _, err = io.CopyN(io.MultiWriter(archive, sent), file, info.Size()); errors.Is(err, io.EOF) {
+	to := io.MultiWriter(archive, sent)
+	last := min(info.Size(), 1)
+	if err := copyBytes(to, file, info.Size()-last); err != nil {
+		return err
+	}
+	if err := s.checkUnchanged(watched); err != nil {
+		return err
+	}
+	return copyBytes(to, file, last)
+}
+
+func copyBytes(to io.Writer, file io.Reader, count int64) error {
+	_, err := io.CopyN(to, file, count)
+	if errors.Is(err, io.EOF) {
 		return errChanged
 	}
 	return err

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -38,7 +39,7 @@ func OpenCopy(ctx context.Context, a *cli.App, client *apiclient.Client, in Copy
 
 // SendFiles uploads source to a container or sandbox.
 func SendFiles(ctx context.Context, a *cli.App, client *apiclient.Client, in CopyRequest, source *filecopy.Source) (result filecopy.Result, _ error) {
-	for _, warning := range source.Warnings(false) {
+	for _, warning := range source.Warnings() {
 		fmt.Fprintln(a.Stderr, "warning: "+warning)
 	}
 	session, err := OpenCopy(ctx, a, client, in)
@@ -47,15 +48,18 @@ func SendFiles(ctx context.Context, a *cli.App, client *apiclient.Client, in Cop
 	}
 	defer session.Close()
 	reader, writer := io.Pipe()
-	sent := make(chan struct{})
+	sent := make(chan error, 1)
 	go func() {
-		defer close(sent)
-		writer.CloseWithError(source.Send(writer, CopyProgress(a)))
+		err := source.Send(writer, CopyProgress(a))
+		writer.CloseWithError(err)
+		sent <- err
 	}()
 	var results HeadBuffer
 	_, err = session.Exec(ctx, stream.Size{}, reader, &results, io.Discard)
 	reader.Close()
-	<-sent
+	if cause := <-sent; cause != nil && !errors.Is(cause, io.ErrClosedPipe) { // the receiver knows only that the stream has ended
+		err = cause
+	}
 	for line := range bytes.Lines(results) {
 		result = filecopy.Result{}
 		err = cmp.Or(err, json.Unmarshal(line, &result))

@@ -42,7 +42,7 @@ func copyFiles(c vm.Copy, stdio stream.Stdio) error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", c.Path, err)
 	}
-	for _, warning := range source.Warnings(false) {
+	for _, warning := range source.Warnings() {
 		fmt.Fprintln(stdio.Stderr, "warning: "+warning)
 	}
 	return source.Send(stdio.Stdout, nil)
