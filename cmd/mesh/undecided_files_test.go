@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// notesApp is a module on a real host. It generates /secret.key as it starts.
+// notesApp is a module on a real host. It generates two keys as it starts, of which only /secret.key has a key's name.
 type notesApp struct{ *hostFixture }
 
 func launchNotes(t *testing.T) notesApp {
@@ -25,7 +25,7 @@ func launchNotes(t *testing.T) notesApp {
 func (c notesApp) deploy() {
 	c.Hold(builtResult("notes", "1", func(m *schema.Manifest) {
 		m.Resources = []schema.Resource{{
-			ID: "web", Type: schema.TypeContainer, Image: c.image, Command: []string{"prepare", "/secret.key"}, Networks: []string{"none"},
+			ID: "web", Type: schema.TypeContainer, Image: c.image, Command: []string{"prepare", "/secret.key", "/instance.ini"}, Networks: []string{"none"},
 			Health: &schema.Health{Exec: []string{"/app", "test", "/dev/shm/prepared"}, Timeout: 30, Window: 120},
 		}}
 	}))
@@ -68,15 +68,12 @@ func (c notesApp) followHint(r result, text string) {
 func TestLongKeysAndIgnoredFilesCanBeRestored(t *testing.T) {
 	c := launchNotes(t)
 	defer c.removeVolumes()
-	if got := c.deployConfig("1").wantExit(exitDone).stderr; strings.Contains(got, "backup restore") {
-		t.Errorf("output for a stateless module = %q, want no restore point in it", got)
-	}
-	key := c.exec("cat", "/secret.key")
+	key := c.exec("cat", "/instance.ini")
 	c.exec("write", "/vault/note=secret", "/cache/orders.json=orders", "/cache/shop.sqlite3=rows")
-	stopped := c.deployConfig("2").wantExit(exitBlocked).wantStderr("to keep /secret.key: mesh volume add notes/web /secret.key")
+	stopped := c.deployConfig("2").wantExit(exitBlocked).wantStderr("to keep /instance.ini: mesh volume add notes/web /instance.ini")
 	c.followHint(stopped, "to keep /vault")
 	c.followHint(stopped, "to keep /cache/shop.sqlite3")
-	deployed := c.deployConfig("2").wantExit(exitDone).wantStderr("wrote a different /secret.key")
+	deployed := c.deployConfig("2").wantExit(exitDone).wantStderr("wrote a different /instance.ini")
 
 	var listed api.DataBackups
 	if err := json.Unmarshal([]byte(c.run("backup", "ls", "notes", "-o", "json").stdout), &listed); err != nil {
@@ -85,10 +82,40 @@ func TestLongKeysAndIgnoredFilesCanBeRestored(t *testing.T) {
 	ignored := listed.Points[slices.IndexFunc(listed.Points, func(p api.RestorePoint) bool { return p.Reason == "ignored files" })]
 	c.followHint(deployed, "get the old one back and keep it")
 	c.run("backup", "restore", "notes", ignored.ID, "-y").wantExit(exitDone)
-	c.wantFile("/secret.key", key)
+	c.wantFile("/instance.ini", key)
 	c.wantFile("/vault/note", "secret")
 	c.wantFile("/cache/shop.sqlite3", "rows")
 	c.wantFile("/restored/"+ignored.ID+"/cache/orders.json", "orders")
+}
+
+func TestLongGeneratedKeyOutlastsItsContainers(t *testing.T) {
+	c := launchNotes(t)
+	defer c.removeVolumes()
+	key := c.exec("cat", "/secret.key")
+	for _, command := range []string{"config set notes A=1 --deploy", "config set notes A=2 --deploy", "rollback notes", "stop notes; start notes"} {
+		for step := range strings.SplitSeq(command, "; ") {
+			if got := c.run(strings.Fields(step + " -y")...).wantExit(exitDone).stderr; strings.Contains(got, "/secret.key") {
+				t.Errorf("output of %s = %q, want nothing about the key", step, got)
+			}
+		}
+		c.wantFile("/secret.key", key)
+	}
+
+	c.exec("write", "/notes/data/sessions/keynote.json=1", "/notes/data/logs/2027-01-08.json=2")
+	stopped := c.deployConfig("3").wantExit(exitBlocked).wantStderr("/notes in notes/web on n2: 2 files")
+	if strings.Contains(stopped.stderr, "/secret.key") {
+		t.Errorf("refusal = %q, want nothing about the key", stopped.stderr)
+	}
+	c.followHint(stopped, "to keep /notes")
+	c.deployConfig("3").wantExit(exitDone)
+
+	recovery := c.run("backup", "key").wantExit(exitDone).stdout
+	c.runWithInput(t.Context(), recovery, nil, "backup", "target", t.TempDir(), "--key-file", "-").wantExit(exitDone)
+	c.run("backup", "schedule", "off").wantExit(exitDone)
+	c.run("backup", "run", "notes").wantExit(exitDone)
+	c.exec("remove", "/secret.key")
+	c.run("backup", "restore", "notes", "-y").wantExit(exitDone)
+	c.wantFile("/secret.key", key)
 }
 
 func TestLongUndecidedFilesAreTheModulesData(t *testing.T) {
@@ -99,7 +126,7 @@ func TestLongUndecidedFilesAreTheModulesData(t *testing.T) {
 	c.run("rollback", "notes", "-y").wantExit(exitDone)
 	c.exec("write", "/uploads/after=2")
 	c.run("stop", "notes", "-y").wantExit(exitDone)
-	c.run("start", "notes", "-y").wantExit(exitDone).wantStderr("wrote a different /secret.key")
+	c.run("start", "notes", "-y").wantExit(exitDone).wantStderr("wrote a different /instance.ini")
 	c.wantFile("/uploads/before", "1")
 	c.wantFile("/uploads/after", "2")
 	c.deployConfig("2").wantExit(exitBlocked).wantStderr("mesh volume add notes/web /uploads")

@@ -39,7 +39,7 @@ type WrittenPath struct {
 	Files    int    `json:"files"`             // number of files with data
 	Bytes    int64  `json:"bytes"`             // their total size
 	Database bool   `json:"database,omitzero"` // one of them belongs to a database
-	// Startup marks a file from the container's start-up, which may be a generated key. It stops no deploy.
+	// Startup marks a file from the container's start-up, which may be a generated key. If it is also storable, the next container gets it.
 	Startup bool `json:"startup,omitzero"`
 	// Storable is set if backups, moves and removals include the data.
 	Storable bool `json:"storable,omitzero"`

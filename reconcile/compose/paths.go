@@ -68,7 +68,7 @@ func DescribeWritten(paths []api.WrittenPath) (lines []string) {
 			continue
 		}
 		hints = append(hints, keep)
-		if !p.Startup {
+		if !p.Startup || p.Storable {
 			hints = append(hints, "to discard it from now on: mesh volume discard "+arguments)
 		}
 	}
@@ -77,6 +77,8 @@ func DescribeWritten(paths []api.WrittenPath) (lines []string) {
 
 func describeContent(p api.WrittenPath) string {
 	switch {
+	case p.Startup && p.Storable:
+		return "a key from the start-up"
 	case p.Startup:
 		return "possibly a key from the start-up"
 	case p.Database:

@@ -110,7 +110,7 @@ func (in *inheritance) settledPaths() []string {
 	return settled
 }
 
-// copyFromPredecessor stops the predecessor only if it has undecided data.
+// copyFromPredecessor stops the predecessor only if it has undecided data. Keys do not change while it serves.
 func (in *inheritance) copyFromPredecessor(ctx context.Context) error {
 	t := in.handover
 	settled := in.settledPaths()
@@ -118,15 +118,14 @@ func (in *inheritance) copyFromPredecessor(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(keepable(data)) == 0 {
-		return nil
-	}
-	if err := t.stop(ctx, t.old); err != nil {
-		return err
-	}
-	data, err = in.files.findData(ctx, t.old, settled)
-	if err != nil {
-		return err
+	if hasMoreThanKeys(keepable(data)) {
+		if err := t.stop(ctx, t.old); err != nil {
+			return err
+		}
+		data, err = in.files.findData(ctx, t.old, settled)
+		if err != nil {
+			return err
+		}
 	}
 	for _, p := range keepable(data) {
 		if err := in.copyPath(ctx, p, settled); err != nil {

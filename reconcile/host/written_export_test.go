@@ -22,7 +22,7 @@ func (h *Host) CopyCarriedFiles(ctx context.Context, c engine.Container) error {
 	return h.written.copyCarriedFiles(ctx, c)
 }
 
-// FindData returns the paths for which a deploy would stop.
+// FindData returns the paths for which a deploy would stop, and the keys.
 func (h *Host) FindData(ctx context.Context, c engine.Container) ([]written.Path, error) {
 	return h.written.findData(ctx, c, nil)
 }

@@ -97,11 +97,17 @@ func (s *layerSaver) save(ctx context.Context) error {
 		survey.Startup.Inherited = nil
 	}
 	s.unsaved = keepable(withResource(survey.FindData(), s.container))
+	if !s.undone {
+		for _, key := range withResource(survey.FindKeys(s.unsaved), s.container) {
+			key.Startup = false // no successor has it, so it is saved and reported like any data
+			s.unsaved = append(s.unsaved, key)
+		}
+	}
 	if err := s.saveData(ctx); err != nil {
 		return err
 	}
 	s.stored = slices.Concat(s.stored, written.Names(s.unsaved))
-	keys := withResource(survey.FindKeys(s.unsaved), s.container)
+	keys := withResource(survey.FindPossibleKeys(s.unsaved), s.container)
 	if s.undone || !survey.Served {
 		keys = nil
 	}

@@ -113,31 +113,41 @@ func (wf *writtenFiles) surveyData(ctx context.Context, c engine.Container, sett
 	})
 }
 
-// findData returns the data that would be lost with a container, apart from the settled paths.
+// findData returns the data and the keys that would be lost with a container, apart from the settled paths.
 func (wf *writtenFiles) findData(ctx context.Context, c engine.Container, settled []string) ([]written.Path, error) {
 	survey, err := wf.surveyData(ctx, c, settled)
 	if err != nil {
 		return nil, err
 	}
-	return withResource(survey.FindData(), c), nil
+	return withResource(dataAndKeys(survey), c), nil
 }
 
-// describeData is findData for the controller. If there is data, it adds the files that may be its keys.
+func dataAndKeys(survey layer.Survey) []written.Path {
+	data := survey.FindData()
+	return append(data, survey.FindKeys(data)...)
+}
+
+// hasMoreThanKeys reports whether a container may still be writing to some of the paths.
+func hasMoreThanKeys(paths []written.Path) bool {
+	return slices.ContainsFunc(paths, func(p written.Path) bool { return !p.Startup })
+}
+
+// describeData is findData for the controller. If there is data, it adds the other files that may be its keys.
 func (wf *writtenFiles) describeData(ctx context.Context, c engine.Container, settled []string) ([]written.Path, error) {
 	survey, err := wf.surveyData(ctx, c, settled)
 	if err != nil {
 		return nil, err
 	}
-	data := survey.FindData()
-	if len(data) == 0 {
-		return nil, nil
-	}
+	data := dataAndKeys(survey)
 	d := wf.node.currentDeclaration()
 	hasCopies := d != nil && slices.ContainsFunc(d.Resources, func(r schema.Resource) bool { return isAddedCopyOf(r.ID, c.Resource()) })
 	for i, p := range data {
 		data[i].Storable = !hasCopies && written.CheckKeepable(p.Path) == nil
 	}
-	return withResource(slices.Concat(data, survey.FindKeys(data)), c), nil
+	if hasMoreThanKeys(data) {
+		data = append(data, survey.FindPossibleKeys(data)...)
+	}
+	return withResource(data, c), nil
 }
 
 func withResource(paths []written.Path, c engine.Container) []written.Path {

@@ -74,7 +74,7 @@ type Path struct {
 	Files    int    `json:"files"`
 	Bytes    int64  `json:"bytes"`
 	Database bool   `json:"database,omitzero"`
-	// Startup marks a file from the start-up, which is no data but may be a generated key.
+	// Startup marks a file from the start-up, which may be a generated key. A Storable one is carried into the next container.
 	Startup bool `json:"startup,omitzero"`
 	// Storable is set if the host treats the data as the volume of a kept path in a backup or stop. Older hosts do not.
 	Storable bool `json:"storable,omitzero"`

@@ -21,8 +21,6 @@ var (
 	sharedDirectory = regexp.MustCompile(`^/(etc|opt|srv|root|run|tmp|home(/[^/]+)?|usr(/local)?(/share)?|var(/lib|/www|/tmp)?)?$`)
 	// packageTrees get files from packages, but may also have an application's data.
 	packageTrees = regexp.MustCompile(`^/(etc|usr/share)/`)
-	keyNames     = regexp.MustCompile(`(?i)key|secret|token|salt|credential|\.pem$|\.env`)
-	assetNames   = regexp.MustCompile(`(?i)\.([cm]?js|css|map|html?|md|svg|png|jpe?g|gif|ico|webp|woff2?|ttf|gz|br|mo|class)$`)
 )
 
 const (
@@ -30,9 +28,6 @@ const (
 	maxLooseFiles = 5
 	// installWindow is how long before the end of an installation its scripts may have written a file.
 	installWindow = 10 * time.Second
-	// maxKeys and maxKeyBytes bound the result of [Survey.FindKeys].
-	maxKeys     = 5
-	maxKeyBytes = 64 << 10
 )
 
 // Survey is what the host knows about the files of one container.
@@ -62,8 +57,9 @@ func (s Survey) HasChangesAt(name string) bool {
 // dataFiles returns the files that count as data. A journal has the path of its database.
 func (s Survey) dataFiles(names Names) (data []engine.Change) {
 	installed := s.lastInstallation()
+	keys := written.Names(s.FindKeys(nil))
 	for _, c := range s.Changes {
-		if !s.isOrdinaryFile(names, c) {
+		if !s.isOrdinaryFile(names, c) || written.Covers(keys, c.Path) {
 			continue
 		}
 		// In an ignored directory, the survey lacks a server's other files.
@@ -107,29 +103,6 @@ func (s Survey) isCompiledStylesheet(name string) bool {
 	stem, isStylesheet := strings.CutSuffix(strings.TrimSuffix(name, ".map"), ".css")
 	hasSource := func(extension string) bool { return len(s.Header(stem+extension)) > 0 }
 	return isStylesheet && slices.ContainsFunc([]string{".less", ".scss", ".sass", ".styl"}, hasSource)
-}
-
-// FindKeys returns the files outside the given data that may be generated keys, starting with the most likely. These are small
-// files from the start-up that the image lacks.
-func (s Survey) FindKeys(data []written.Path) []written.Path {
-	names := Names{}
-	covered := written.Names(data)
-	installed := s.lastInstallation()
-	var likely, others []written.Path
-	for _, c := range s.Changes {
-		isSmall := c.Mode.IsRegular() && c.Size > 0 && c.Size <= maxKeyBytes
-		key := written.Path{Path: c.Path, Files: 1, Bytes: c.Size, Startup: true}
-		switch {
-		case !c.Added, !isSmall, !s.Startup.explains(c, s.Started), written.Covers(covered, c.Path), written.CheckKeepable(c.Path) != nil:
-		case names.ofFile(c.Path, s.WorkingDir) != ordinary, assetNames.MatchString(c.Path), suggestsDatabase(c.Path), s.isFromPackage(c, installed):
-		case keyNames.MatchString(c.Path):
-			likely = append(likely, key)
-		default:
-			others = append(others, key)
-		}
-	}
-	keys := slices.Concat(likely, others)
-	return keys[:min(len(keys), maxKeys)]
 }
 
 // FindData returns the paths to keep, so that no data is lost. It prefers directories, which also cover the files of tomorrow.

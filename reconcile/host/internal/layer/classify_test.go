@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 )
 
@@ -68,7 +67,11 @@ func TestFindDataNamesThePathsToKeep(t *testing.T) {
 		"/tmp/level/ /tmp/level/000003.log":                  "/tmp/level (database)",
 		"/app/tmp/ /app/tmp/uploads/ /app/tmp/uploads/a.png": "/app/tmp/uploads",
 		"/app/uploads/yarn.lock":                             "/app/uploads",
-		"/app/css/custom.css":                                "/app/css",
+		"/app/data/sessions/keynote.json":                    "/app/data",
+		"/app/data/logs/2027-01-08.json":                     "/app/data",
+		"/srv/media/cache/a.png /srv/media/ship.log":         "/srv/media",
+		"/app/data/read-only.db-shm /app/data/node_modules/a /app/cache/data/a /var/log/data/a /tmp/data/a /app/metadata/logs/a": "",
+		"/app/css/custom.css": "/app/css",
 
 		"/app/.0a1b2c-audit.json /app/application-2026-12-30.log.1 /app/css/a.css":                                            "",
 		"/app/.next/cache/a.db /var/cache/man/index.db /app/celerybeat-schedule.db /app/cache/uploads/a.png":                  "",
@@ -89,6 +92,16 @@ func TestWorkingDirectoryIsNeverDisposable(t *testing.T) {
 		own + "/_tmp/note": false, own + "/.tmp/data.db": false, own + "/room_temp/today": false} {
 		if got := classifyDirectory(name, own) != ordinary; got != want {
 			t.Errorf("%q is ignored = %t, want %t", name, got, want)
+		}
+	}
+}
+
+func TestDataDirectoryAboveTheWorkingDirectoryHasNoEffect(t *testing.T) {
+	for own, want := range map[string]class{"/data": ordinary, "/data/app": cacheOrLog} {
+		for _, name := range []string{own + "/a.log", own + "/logs/a"} {
+			if got := (Names{}).ofFile(name, own); got != want {
+				t.Errorf("class of %s in the working directory %s = %d, want %d", name, own, got, want)
+			}
 		}
 	}
 }
@@ -124,14 +137,6 @@ func TestFindDataIgnoresInstalledPackages(t *testing.T) {
 	const want = "/app/old.jpg /etc/after.conf /etc/before.conf"
 	if got := describeData(Survey{Layer: l, Startup: Startup{Ready: ready, Sizes: map[string]int64{}}}); got != want {
 		t.Errorf("data = %q, want %q", got, want)
-	}
-}
-
-func TestFindKeysPrefersTheNamesOfKeys(t *testing.T) {
-	survey := Survey{Layer: added("/app/config.php /app/env.js /app/app.pid /app/data/key /app/.secret_key", ready), Startup: Startup{Ready: ready}}
-	want := []string{"/app/.secret_key", "/app/config.php"}
-	if got := written.Names(survey.FindKeys([]written.Path{{Path: "/app/data"}})); !slices.Equal(got, want) {
-		t.Errorf("keys = %q, want %q", got, want)
 	}
 }
 

@@ -1,7 +1,8 @@
 // Package layer finds the data among the files that a container has written outside its mounts, and copies such files between
 // containers and volumes.
 //
-// Names decide only which files count as data ([Survey.FindData]). The others are saved too ([Selection]).
+// Names decide only which files count as data ([Survey.FindData]). The others are saved too ([Selection]). A generated key
+// ([Survey.FindKeys]) travels like undecided data, but stops neither a deploy nor the container that it is copied from.
 //
 // # Kept paths
 //

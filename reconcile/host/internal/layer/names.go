@@ -36,8 +36,8 @@ var (
 	temporaryTrees   = regexp.MustCompile(`^/(run|tmp|var/(run|lock|tmp))(/|$)`)
 	// A name that only resembles tmp is not temporary: Strapi has its database in .tmp.
 	temporaryDirectories = regexp.MustCompile(`(?i)/(te?mp|(client(_body)?|proxy|fastcgi|uwsgi|scgi)_temp|(flask_)?sessions?|\.aspnet)(/|$)`)
-	// In uploadDirectories, the application's users choose the names.
-	uploadDirectories = regexp.MustCompile(`/uploads?(/|$)`)
+	// In dataDirectories, the application's users may choose the names.
+	dataDirectories = regexp.MustCompile(`/(data|uploads?|media)(/|$)`)
 
 	rebuiltFiles   = regexp.MustCompile(`(^/etc/(hosts|hostname|resolv\.conf|mtab|ld\.so\.cache)|\.pyc|\.tsbuildinfo|/celerybeat-schedule[\w.-]*)$`)
 	logFiles       = regexp.MustCompile(`(?i)(\.log([.-][\d-]+)?(\.gz)?|/(nohup\.out|error_log|\.[0-9a-f]+-audit\.json))$`)
@@ -59,7 +59,18 @@ func (n Names) ofDirectory(dir, workingDir string) class {
 	return c
 }
 
-// classifyDirectory ignores the name of the working directory, since an application may be installed anywhere.
+// withoutWorkingDirectory removes the elements that only say where an application is installed, which may be anywhere.
+func withoutWorkingDirectory(dir, workingDir string) string {
+	own := path.Join("/", workingDir)
+	switch {
+	case sharedDirectory.MatchString(own), !subpath.Within(dir, own):
+		return dir
+	case dataDirectory.MatchString(own):
+		return path.Join("/", path.Base(own), strings.TrimPrefix(dir, own))
+	}
+	return strings.TrimPrefix(dir, own)
+}
+
 func classifyDirectory(dir, workingDir string) class {
 	own := path.Join("/", workingDir)
 	isApplication := !sharedDirectory.MatchString(own)
@@ -69,7 +80,7 @@ func classifyDirectory(dir, workingDir string) class {
 	case own == tomcatHome && subpath.Within(dir, own+"/work"):
 		return rebuilt
 	case isApplication && subpath.Within(dir, own):
-		return classifyElements(strings.TrimPrefix(dir, own))
+		return classifyElements(withoutWorkingDirectory(dir, own))
 	case rebuiltTrees.MatchString(dir):
 		return rebuilt
 	case temporaryTrees.MatchString(dir):
@@ -82,7 +93,7 @@ func classifyElements(dir string) class {
 	if rebuiltDirectories.MatchString(dir) {
 		return rebuilt
 	}
-	if at := uploadDirectories.FindStringIndex(dir); at != nil && !cacheDirectories.MatchString(dir[:at[0]]) {
+	if at := dataDirectories.FindStringIndex(dir); at != nil && !cacheDirectories.MatchString(dir[:at[0]]) {
 		return ordinary
 	}
 	switch {
@@ -102,7 +113,9 @@ func (n Names) ofFile(name, workingDir string) class {
 		return rebuilt
 	case suggestsDatabase(name):
 		return ordinary
-	case inherited == cacheOrLog, uploadDirectories.MatchString(dir):
+	case hasDatabaseName(name): // its -shm file
+		return max(inherited, temporary)
+	case inherited == cacheOrLog, dataDirectories.MatchString(withoutWorkingDirectory(dir, workingDir)):
 		return inherited
 	case logFiles.MatchString(name):
 		return cacheOrLog

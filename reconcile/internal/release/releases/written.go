@@ -227,10 +227,13 @@ func (r *runner) stopForData(ctx context.Context, found []api.WrittenPath) error
 func (r *release) undecidedData(ctx context.Context, q extension.Queryer, known inventory.Paths, found []api.WrittenPath) ([]api.WrittenPath, error) {
 	found = slices.DeleteFunc(found, func(p api.WrittenPath) bool {
 		_, stays := r.Targets[p.Node].state().Resource(p.Resource)
-		return !stays && known.Covers(p) // no new container carries the rule; the files go into a restore point
+		if stays {
+			return p.Startup && p.Storable // the new container gets the key
+		}
+		return known.Covers(p) // no new container carries the rule; the files go into a restore point
 	})
 	hasDatabase := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return p.Database })
-	hasData := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return !p.Startup })
+	hasData := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return !p.Startup || p.Storable })
 	if !hasData || (known.Unchecked && !hasDatabase) {
 		return nil, nil
 	}
