@@ -25,6 +25,9 @@ func signingSecretRef(id string) extension.Secret { return extension.Secret{Name
 func tokenRef(id string) extension.Secret { return extension.Secret{Name: "webhook-token/" + id} }
 
 func addWebhook(ctx context.Context, c *extension.MethodContext, in api.WebhookAddIn) (api.WebhookAddOut, error) {
+	if err := checkTypes(ctx, c, in.Types); err != nil {
+		return api.WebhookAddOut{}, err
+	}
 	to := receiver{ID: cmp.Or(in.ID, strings.ToLower(rand.Text()[:8])), URL: endpointOf(in), Format: formatOf(in), Types: append([]string{}, in.Types...)}
 	to.Options = webhookOptions{
 		Sentences: to.Format != api.WebhookStandard && to.Format != api.WebhookHeartbeat && !isForge(to.Format),

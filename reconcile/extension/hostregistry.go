@@ -23,6 +23,16 @@ func (r *hostRegistry) Extensions() []string {
 	return names
 }
 
+// PluginIDs is for the built-in extensions. [Registry] cannot gain a method, because plugins may implement it.
+func (r *hostRegistry) PluginIDs() (ids []string) {
+	for _, e := range r.extensions {
+		if e.pluginID != "" {
+			ids = append(ids, e.pluginID)
+		}
+	}
+	return ids
+}
+
 func (r *hostRegistry) Hosted(name string) bool { return slices.Contains(r.Extensions(), name) }
 
 func (r *hostRegistry) Reconciles(name string) bool {
