@@ -32,6 +32,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/access/departure"
 	"github.com/mesh-control/mesh/reconcile/internal/access/exposure"
+	"github.com/mesh-control/mesh/reconcile/internal/access/grantreview"
 	"github.com/mesh-control/mesh/reconcile/internal/access/keychange"
 	"github.com/mesh-control/mesh/reconcile/internal/access/signin"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup"
@@ -183,7 +184,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Extensions: slices.Concat(builtIn, []extension.Extension{
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(points), c.monitoring.Extension(),
 			sandboxes.Extension(), baremetal.Extension(), config.loadedPlugins().Extension(),
-			removal.Extension(), operations.Extension(points), exposure.Extension(), c.signIn.Extension(), departure.Extension(),
+			removal.Extension(), operations.Extension(points), exposure.Extension(), c.signIn.Extension(), departure.Extension(), grantreview.Extension(),
 			keychange.Extension(keychange.Config{Delivery: deliveryExt, ReissueBuilder: buildsExt.ReissueBuilder}),
 			audit.New(config.DeclarationKey),
 		}),

@@ -142,6 +142,7 @@ func TestGrantAndRevokeSeveralScopes(t *testing.T) {
 	run("operator add eve --role admin --on ,module/site --out -").wantExit(exitUsage).wantStderr("whole mesh")
 	run("operator grant qa viewer --on label/zones=a,b,planet/mars").wantExit(exitUsage).wantStderr("changed: viewer on label/zones=a,b\n")
 	run("operator grant qa deployer --on module/stie").wantExit(exitDone).wantStderr("there is no module stie")
+	run("operator add dev --role maintainer --out -").wantExit(exitDone).wantStderr("root on every node")
 
 	if _, err := m.Pool.Exec(t.Context(), `UPDATE mesh.grants SET scope = 'module/a,module/b' WHERE scope = 'module/stie'`); err != nil {
 		t.Fatal(err)

@@ -22,10 +22,14 @@ func invalidInput(format string, args ...any) error {
 	return &api.Error{Code: api.CodeInvalidInput, Message: fmt.Sprintf(format, args...)}
 }
 
+func invalidName(kind, name string) error {
+	return invalidInput("%s name %q must start with a lower-case letter, and have up to 63 such letters, digits, dots, dashes, underscores and @", kind, name)
+}
+
 func validateNewOperator(in api.OperatorAddIn) error {
 	switch {
 	case !namePattern.MatchString(in.Name):
-		return invalidInput("operator name %q must match %s", in.Name, namePattern)
+		return invalidName("operator", in.Name)
 	case len(in.Grants) == 0:
 		return &api.Error{Code: api.CodeInvalidInput, Message: "operator " + in.Name + " needs at least one role", Remedy: "list roles with mesh role ls"}
 	}

@@ -14,6 +14,11 @@ type port struct{}
 
 func (p port) part() extension.Part { return extension.Driver("mesh/iam", "1", p) }
 
+// Role returns a built-in or custom role.
+func (port) Role(ctx context.Context, q extension.Queryer, name string) (api.Role, error) {
+	return findRole(ctx, q, name)
+}
+
 // Roles returns the custom roles.
 func (port) Roles(ctx context.Context, q extension.Queryer) (roles []schema.MeshRole, _ error) {
 	err := q.QueryRow(ctx, `SELECT jsonb_agg(e) FROM (SELECT name, summary, actions FROM mesh.roles) e`).Scan(&roles)

@@ -73,7 +73,7 @@ func findRole(ctx context.Context, q queryer, name string) (api.Role, error) {
 
 func (i *iam) putRole(ctx context.Context, c *extension.MethodContext, in api.Role) (api.Role, error) {
 	if !namePattern.MatchString(in.Name) {
-		return in, invalidInput("role name %q must match %s", in.Name, namePattern)
+		return in, invalidName("role", in.Name)
 	}
 	if err := lockGrants(ctx, c.Tx); err != nil {
 		return in, err

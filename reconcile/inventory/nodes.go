@@ -34,7 +34,7 @@ func invalidInputError(format string, args ...any) error {
 // CheckName validates a node name.
 func CheckName(name string) error {
 	if !namePattern.MatchString(name) {
-		return invalidInputError("node name %q must match %s", name, namePattern)
+		return invalidInputError("node name %q must start with a lower-case letter, and have up to 63 such letters, digits and dashes", name)
 	}
 	return nil
 }

@@ -10,6 +10,8 @@ import (
 
 // IAM is the port of the iam extension.
 type IAM interface {
+	// Role returns a built-in or custom role.
+	Role(ctx context.Context, q extension.Queryer, name string) (api.Role, error)
 	// Roles returns the custom roles.
 	Roles(ctx context.Context, q extension.Queryer) ([]schema.MeshRole, error)
 	// GroupRoles returns the roles of the identity provider's groups.

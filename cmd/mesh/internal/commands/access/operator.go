@@ -77,7 +77,7 @@ func operatorAddCommand(a *cli.App) *cobra.Command {
 			return issueContextFile(a, cmd, file, func(ctx context.Context, client *apiclient.Client) (api.OperatorToken, error) {
 				token, err := api.OperatorAdd.Do(ctx, client, in)
 				if err == nil {
-					warnAboutUnknownScopes(ctx, a, client, scopes)
+					printGrantWarnings(ctx, a, client, in.Grants)
 				}
 				return token, err
 			})

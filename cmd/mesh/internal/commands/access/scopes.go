@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
-	"github.com/mesh-control/mesh/cmd/mesh/internal/completion"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -56,11 +55,13 @@ func splitScopes(lists ...string) (scopes []string) {
 // fails, it prints the earlier changes, which stay in effect.
 func changeGrants(ctx context.Context, a *cli.App, client api.Caller, role string, on scopeList, revoke bool, change func(api.Grant) error) (string, error) {
 	var done []string
+	var changed []api.Grant
 	apply := func(scope string) error {
 		grant := api.Grant{Role: role, Scope: scope}
 		err := change(grant)
 		if err == nil {
 			done = append(done, grant.String())
+			changed = append(changed, grant)
 		}
 		return err
 	}
@@ -81,20 +82,21 @@ func changeGrants(ctx context.Context, a *cli.App, client api.Caller, role strin
 		}
 	}
 	if !revoke {
-		warnAboutUnknownScopes(ctx, a, client, scopes)
+		printGrantWarnings(ctx, a, client, changed)
 	}
 	return strings.Join(done, ", "), nil
 }
 
-// warnAboutUnknownScopes warns about each module or node that does not exist, if the operator can list any.
-func warnAboutUnknownScopes(ctx context.Context, a *cli.App, client api.Caller, scopes []string) {
-	for _, scope := range scopes {
-		kind, name, _ := strings.Cut(scope, "/")
-		if kind != "module" && kind != "node" {
-			continue
-		}
-		if !slices.Contains(completion.CompleteScopes(ctx, client, scope), scope) && len(completion.CompleteScopes(ctx, client, kind+"/")) > 0 {
-			fmt.Fprintf(a.Stderr, "warning: there is no %s %s; the role applies once it exists\n", kind, name)
+// printGrantWarnings prints the controller's review of grants that it has stored. A failed review must not fail the command.
+func printGrantWarnings(ctx context.Context, a *cli.App, client api.Caller, grants []api.Grant) {
+	var printed []string
+	for _, grant := range grants {
+		review, _ := api.GrantReview.Do(ctx, client, grant)
+		for _, warning := range review.Warnings {
+			if !slices.Contains(printed, warning.Message) {
+				printed = append(printed, warning.Message)
+				fmt.Fprintln(a.Stderr, "warning: "+strings.TrimSuffix(warning.Message+"; "+warning.Remedy, "; "))
+			}
 		}
 	}
 }
