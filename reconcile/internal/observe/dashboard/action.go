@@ -125,10 +125,16 @@ func (a action) review(r *request, w http.ResponseWriter) error {
 		return err
 	}
 	p, err := a.plan(r)
-	if err == nil {
-		r.writePage(w, a.planPage(r, p, nil))
+	if err != nil {
+		return err
 	}
-	return err
+	if p.check != nil && p.Applicable() {
+		if err := p.check(r); err != nil {
+			return inField(p.blamed, err)
+		}
+	}
+	r.writePage(w, a.planPage(r, p, nil))
+	return nil
 }
 
 func (a action) confirm(r *request, w http.ResponseWriter) error {
@@ -180,8 +186,10 @@ func (a action) applyIfCurrent(r *request, hash string) (result outcome, err err
 		err = errWrongName
 	case p.issue != nil:
 		result.issued, err = p.issue(r)
+		err = inField(p.blamed, err)
 	default:
 		result.location, err = p.apply(r)
+		err = inField(p.blamed, err)
 	}
 	return result, err
 }

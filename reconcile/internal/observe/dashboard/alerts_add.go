@@ -91,7 +91,7 @@ func planAddWebhook(r *request) (*plan, error) {
 	}
 	shown := webhookRow{api.Webhook{URL: server, To: in.To}}
 	step := planStep{Title: "send " + cmp.Or(strings.Join(in.Types, ", "), kind.sends) + " to " + shown.Address()}
-	p := &plan{Title: "Add a destination", Verb: "Add", Back: backToAlerts, Steps: []planStep{step}}
+	p := &plan{Title: "Add a destination", Verb: "Add", Back: backToAlerts, Steps: []planStep{step}, check: rehearsal(api.WebhookAdd, in)}
 	if in.Format != api.WebhookStandard { // these receivers verify no signature
 		p.apply = func(r *request) (string, error) {
 			out, err := call(r, api.WebhookAdd, in)

@@ -52,7 +52,7 @@ func TestAlertsPageManagesEachKindOfDestination(t *testing.T) {
 	session.submit(session.fill("/alerts/add?kind=events", "url", server)).wantText("whsec_")
 	session.fill("/alerts/add?kind=events", "url", strings.Replace(server, "//", "//a:"+secret+"@", 1)).wantInvalid("url").wantNoText(secret)
 	session.fill("/alerts/add", "url", secret).wantInvalid("url").wantNoText(secret)
-	session.submit(session.fill("/alerts/add", "url", server, "name", markup)).wantText("invalid webhook name").wantNoText(markup)
+	session.fill("/alerts/add", "url", server, "name", markup).wantText("invalid webhook name").wantNoText(markup)
 	signIn(m, "viewer", api.Grant{Role: "viewer"}).get("/alerts").wantStatus(http.StatusForbidden)
 }
 

@@ -45,8 +45,11 @@
 // # Forms and operations
 //
 // An action with a form (form.go) posts it to get its plan, so no input is in a URL. The plan's page carries the input to the
-// confirmation encrypted under the session's key (form_seal.go), which works on any controller and stores nothing. A secret
-// field is never filled in again.
+// confirmation encrypted under the session's key (form_seal.go), which works on any controller and stores nothing. The server
+// never fills in a secret field again, but the browser does for a pasted file (pasted.js).
+//
+// Before it shows such a plan, the dashboard makes the plan's call in a transaction that it rolls back (rehearse.go). A form thus
+// refuses what the API would, without a copy of its rules.
 //
 // Every confirmation starts something that the controller stores: a build, a release, a push or an operation. The progress pages
 // (operation.go, progress.go, push.go) only read it, so they work on any controller and in any session.

@@ -37,7 +37,10 @@ type field struct {
 	Value             string // the default
 	Choices           []choice
 	Required          bool
+	Literal           bool // spaces around the value are part of it
 	Secret            bool // the value is never sent back to the browser
+	Pasted            bool // it is a secret file, which the browser retains until the action ends; see pasted.js
+	Cleared           bool // it is secret, and had a value
 	Folded            bool // it is among the options that most operators skip
 	Error             *api.Error
 }
@@ -57,7 +60,7 @@ func (f *form) read(posted url.Values) (input url.Values, err error) {
 	input = url.Values{}
 	for _, each := range f.Fields {
 		value := strings.ReplaceAll(posted.Get(each.Name), "\r\n", "\n") // browsers send every line break as CRLF
-		if each.Kind != fieldLines && !each.Secret {
+		if each.Kind != fieldLines && !each.Secret && !each.Literal {
 			value = strings.TrimSpace(value)
 		}
 		input.Set(each.Name, value)
@@ -117,7 +120,8 @@ func (f *form) fill(input url.Values, refusal error, explanation *api.Error) (se
 	for i := range f.Fields {
 		each := &f.Fields[i]
 		if each.Secret {
-			secretsCleared = secretsCleared || input.Get(each.Name) != ""
+			each.Cleared = input.Get(each.Name) != ""
+			secretsCleared = secretsCleared || each.Cleared
 		} else if input.Has(each.Name) {
 			each.Value = input.Get(each.Name)
 		}
@@ -146,7 +150,7 @@ func inField(name string, err error) error {
 	if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Reason == api.ReasonInvalidField {
 		name = refusal.Subject
 	}
-	if isRefusedInput(err) {
+	if name != "" && isRefusedInput(err) {
 		return &fieldError{name, err}
 	}
 	return err

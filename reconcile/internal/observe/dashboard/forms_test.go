@@ -125,11 +125,7 @@ func TestRefusedFormsKeepTheirInput(t *testing.T) {
 		{"/people/roles/put", "name", []string{"name", "admin", "actions", "mesh:*:read", "summary", markup}},
 		{"/people/roles/put", "actions", []string{"name", "helper", "actions", "mesh:nothing:read", "summary", markup}},
 	} {
-		page := root.fill(test.path, test.fields...)
-		if page.Code == http.StatusOK { // only the API can tell
-			page = root.submit(page.wantNoText(markup))
-		}
-		page.wantInvalid(test.invalid).wantText(html.EscapeString(markup)).wantNoText(markup)
+		root.fill(test.path, test.fields...).wantInvalid(test.invalid).wantText(html.EscapeString(markup)).wantNoText(markup)
 	}
 }
 

@@ -77,7 +77,7 @@ func (d *launchDraft) prepare(r *request, answers url.Values) (in api.LaunchIn, 
 	in.TakeOver, in.Grant, in.Revoke, in.Config = d.Replaces != "", d.Lacking, d.Stale, map[string]string{}
 	maps.Copy(in.Config, d.Config)
 	for _, name := range d.Missing {
-		in.Config[name] = answers.Get(variableQuestion + name)
+		in.Config[name] = variableValue(name, answers.Get(variableQuestion+name))
 	}
 	if d.origin != "" {
 		in.Snapshot, err = d.uploadSnapshot(r)

@@ -75,7 +75,7 @@ func imageLaunchForm(r *request) (*form, error) {
 func composeLaunchForm(r *request) (*form, error) {
 	return r.launchForm(
 		field{
-			Name: "compose", Label: "Compose file", Kind: fieldLines, Required: true, Secret: true,
+			Name: "compose", Label: "Compose file", Kind: fieldLines, Required: true, Secret: true, Pasted: true,
 			Help: "Its services must use images. Literal environment values are stored encrypted. For any other secret, write ${NAME} and set it below.",
 		},
 		field{Name: "name", Label: "Name", Required: true, Help: "Lowercase letters, digits and dashes."}, launchPlainField,
@@ -85,7 +85,7 @@ func composeLaunchForm(r *request) (*form, error) {
 // launchForm adds the fields that all sources share. The URL's parameters are the defaults, so that a failed launch can be repeated.
 func (r *request) launchForm(fields ...field) *form {
 	fields = append(fields,
-		field{Name: "variables", Label: "Variables", Kind: fieldLines, Secret: true, Help: "NAME=value lines, as in a .env file. They are stored encrypted."},
+		field{Name: "variables", Label: "Variables", Kind: fieldLines, Secret: true, Pasted: true, Help: "NAME=value lines, as in a .env file. They are stored encrypted."},
 		field{Name: "port", Label: "Port", Kind: fieldNumber, Folded: true, Help: "On which the application serves HTTP. The default is detected."},
 		field{Name: "host", Label: "Host name", Folded: true, Help: "The default is the name, under the mesh's domain."},
 	)

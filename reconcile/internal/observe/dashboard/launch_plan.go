@@ -107,9 +107,27 @@ func launchSteps(found *launchDraft, hasCredential bool) []planStep {
 // The prefixes of the names of a launch's questions.
 const variableQuestion, grantQuestion = "variable-", "grant-"
 
+// variableField has several lines, because a browser would remove the line breaks of a pasted file or key.
+func variableField(name string) field {
+	f := field{Name: variableQuestion + name, Label: name, Kind: fieldLines, Required: true, Secret: true, Help: "The Compose file requires a value."}
+	if strings.HasPrefix(name, schema.ConfigFilePrefix) {
+		f.Pasted = true
+		f.Help = "The Compose file mounts this file. Paste its content, which is stored encrypted."
+	}
+	return f
+}
+
+// variableValue returns the value of a variable that was entered in a field with several lines. A file retains its last line break.
+func variableValue(name, text string) string {
+	if strings.HasPrefix(name, schema.ConfigFilePrefix) {
+		return text
+	}
+	return trimSingleLine(text)
+}
+
 func launchQuestions(found *launchDraft) (questions []field) {
 	for _, name := range found.Missing {
-		questions = append(questions, field{Name: variableQuestion + name, Label: name, Required: true, Secret: true, Help: "The Compose file requires a value."})
+		questions = append(questions, variableField(name))
 	}
 	for _, grant := range found.Lacking {
 		questions = append(questions, field{

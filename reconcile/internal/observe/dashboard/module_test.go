@@ -84,8 +84,8 @@ func TestRedirectOfAnInternationalNameIsSetAndRemoved(t *testing.T) {
 	root.get("/modules/shop").wantText("www."+name, "redirect to https://"+name)
 
 	redirect("old.example", "shop.example.org").wantMarked("target")
-	root.submit(redirect(name, "https://www."+name)).wantMarked("host").wantText("leads back to")
-	root.submit(redirect("shop.example.org", "https://"+name)).wantMarked("host").wantText("has a route in module.json")
+	redirect(name, "https://www."+name).wantMarked("host").wantText("leads back to")
+	redirect("shop.example.org", "https://"+name).wantMarked("host").wantText("has a route in module.json")
 
 	exported := api.StateIn{Document: reconciletest.Do(m.Mesh, api.StateExportAll, api.None{}).Document}
 	remove := root.get(domains).wantText("redirects to https://" + name).linkWith("/domains/remove")

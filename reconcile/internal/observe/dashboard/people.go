@@ -64,16 +64,23 @@ func planInvitePerson(r *request) (*plan, error) {
 		return nil, err
 	}
 	in := api.OperatorAddIn{Name: r.value("name"), Grants: []api.Grant{grant}}
-	return &plan{
-		Title: "Invite a person", Verb: "Invite", Back: backToPeople,
+	p := &plan{
+		Title: "Invite a person", Verb: "Invite", Back: backToPeople, check: rehearsal(api.OperatorAdd, in), blamed: "name",
 		Steps: []planStep{{Title: "create the operator " + in.Name + " as " + in.Grants[0].String()}, {Title: "create a link with which they choose a password"}},
 		issue: func(r *request) (*issued, error) {
 			if _, err := call(r, api.OperatorAdd, in); err != nil {
-				return nil, inField("name", err)
+				return nil, err
 			}
 			return r.issueInvitation(in.Name)
 		},
-	}, nil
+	}
+	return p, r.reviewGrant(p, grant)
+}
+
+func (r *request) reviewGrant(p *plan, grant api.Grant) error {
+	review, err := callIfAllowed(r, api.GrantReview, grant)
+	p.Warnings = review.Warnings
+	return err
 }
 
 func planPasswordLink(r *request) (*plan, error) {
@@ -120,7 +127,8 @@ func planGrant(r *request) (*plan, error) {
 	}
 	in := api.OperatorGrantIn{Name: r.value("name"), Grant: grant}
 	step := planStep{Title: "grant " + in.String() + " to " + in.Name}
-	return callPlan("Grant a role", "Grant", backToPeople, api.OperatorGrant, in, step).blaming("name"), nil
+	p := callPlan("Grant a role", "Grant", backToPeople, api.OperatorGrant, in, step).blaming("name")
+	return p, r.reviewGrant(p, grant)
 }
 
 func planRevoke(r *request) (*plan, error) {

@@ -32,12 +32,16 @@ type plan struct {
 	Questions []field
 	answers   url.Values
 
+	blamed string // the field of the form that gets a refusal, unless that names another
+
 	changesImage bool // the release replaces an image that the mesh has not built
 
 	// basis holds what the plan depends on besides its steps. It must not include a secret, because its hash is shown.
 	basis any
 	// basisSuffices leaves the steps out of the hash. Those of a release come and go as other modules change.
 	basisSuffices bool
+	// check returns the controller's refusal of a form's input, before the plan is shown. It may be nil.
+	check func(*request) error
 	// apply makes the change, and returns the page that shows its progress.
 	apply func(*request) (location string, err error)
 	// issue replaces apply in a plan that creates or reveals a credential.
@@ -83,7 +87,7 @@ func (p *plan) Hash() string {
 
 // callPlan returns a plan that calls one method, and then returns to back.
 func callPlan[In, Out any](title, verb string, back link, method api.Call[In, Out], in In, steps ...planStep) *plan {
-	return &plan{Title: title, Verb: verb, Back: back, Steps: steps, apply: func(r *request) (string, error) {
+	return &plan{Title: title, Verb: verb, Back: back, Steps: steps, check: rehearsal(method, in), apply: func(r *request) (string, error) {
 		_, err := call(r, method, in)
 		return back.URL, err
 	}}
@@ -91,11 +95,7 @@ func callPlan[In, Out any](title, verb string, back link, method api.Call[In, Ou
 
 // blaming attributes a refusal of the plan to a field of its form.
 func (p *plan) blaming(field string) *plan {
-	apply := p.apply
-	p.apply = func(r *request) (string, error) {
-		location, err := apply(r)
-		return location, inField(field, err)
-	}
+	p.blamed = field
 	return p
 }
 

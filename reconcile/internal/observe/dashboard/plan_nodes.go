@@ -33,7 +33,7 @@ func planInviteNode(r *request) (*plan, error) {
 	}
 	in := api.NodeInviteIn{Node: r.value("name"), ValidSeconds: int(valid.Seconds()), CloudInit: r.value("cloud-init") != "", Arch: r.value("cloud-init")}
 	return &plan{
-		Title: "Invite a node", Verb: "Invite", Back: backToNodes,
+		Title: "Invite a node", Verb: "Invite", Back: backToNodes, check: rehearsal(api.NodeInvite, in), blamed: "name",
 		Steps: []planStep{{Title: "let one machine join as " + in.Node + " within " + formatDuration(valid)}},
 		issue: func(r *request) (*issued, error) {
 			out, err := call(r, api.NodeInvite, in)
@@ -43,7 +43,7 @@ func planInviteNode(r *request) (*plan, error) {
 			}
 			return &issued{
 				Title: "Invitation for " + in.Node, Use: use, Text: cmp.Or(out.CloudInit, out.Command), Notes: out.Notes, Next: backToNodes,
-			}, inField("name", err)
+			}, err
 		},
 	}, nil
 }

@@ -20,6 +20,7 @@ func planProtect(r *request) (*plan, error) {
 	in := api.RouteProtectIn{RouteSelector: routes, User: r.value("user"), Password: r.value("password")}
 	return &plan{
 		Title: "Set a password for " + r.module(), Verb: "Save", Back: r.backToTab("Domains"), apply: changesPassword(api.RouteProtect, in),
+		check: rehearsal(api.RouteProtect, in),
 		Steps: []planStep{{
 			Title:  "require the password of " + in.User + " for " + describeRoutes(routes),
 			Detail: "An open route stays open until the next deploy. A changed password applies at once.",

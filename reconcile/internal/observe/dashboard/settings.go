@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -97,7 +98,10 @@ func settingsForm(r *request) (*form, error) {
 	f := &form{Title: "Change the settings of " + m.Module, Help: "An empty field selects the default.", Back: r.backToTab("Settings")}
 	for _, setting := range m.Settings {
 		row := newSettingRow(setting)
-		each := field{Name: settingField + setting.Name, Label: setting.Name, Value: row.commonValue()}
+		each := field{Name: settingField + setting.Name, Label: setting.Name, Value: row.commonValue(), Literal: setting.Type == "string"}
+		if strings.Contains(each.Value+row.DefaultText, "\n") { // a browser removes line breaks from a field of one line
+			each.Kind = fieldLines
+		}
 		switch {
 		case len(row.Set) > 1:
 			each.Help = "The replicas have different values, which an empty field retains"
