@@ -62,7 +62,7 @@ func TestRouteWithASignInStaysClosed(t *testing.T) {
 }
 
 func deployStaff(t *testing.T) staff {
-	proxy := testenv.RequireOAuth2Proxy(t)
+	proxy := testenv.RequireOAuth2Proxy(t, "../../docs/guides/staff-only.md")
 	s := staff{fleet: sharedFleet(t), provider: testidp.New(t), roots: x509.NewCertPool()}
 	s.provider.User = testidp.Claims{"sub": "anna", "email": "anna@example.org", "email_verified": true}
 	toLab, err := net.Dial("udp", s.m1.Address+":443") // sends nothing

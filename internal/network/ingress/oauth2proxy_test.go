@@ -2,13 +2,18 @@ package ingress
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/cookiejar"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -19,6 +24,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/network/ingress/access"
 	"github.com/mesh-control/mesh/internal/network/ingress/control"
+	"github.com/mesh-control/mesh/internal/test/golden"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/internal/test/testidp"
 )
@@ -30,13 +36,16 @@ func startOAuth2Proxy(t *testing.T, provider *testidp.Provider) control.Route {
 	address, ca := testenv.FreeAddress(t), filepath.Join(t.TempDir(), "ca.pem")
 	check(t, os.WriteFile(ca, []byte(provider.CA), 0o600))
 	var output testenv.Buffer
-	process := exec.CommandContext(t.Context(), testenv.RequireOAuth2Proxy(t))
+	const guide = "../../../docs/guides/staff-only.md"
+	process := exec.CommandContext(t.Context(), testenv.RequireOAuth2Proxy(t, guide))
 	process.Stdout, process.Stderr = &output, &output
-	for _, setting := range []string{
-		"HTTP_ADDRESS=" + address, "PROVIDER=oidc", "OIDC_ISSUER_URL=" + provider.URL, "PROVIDER_CA_FILES=" + ca, "CODE_CHALLENGE_METHOD=S256",
+	for _, setting := range regexp.MustCompile(`"(OAUTH2_PROXY_\w+)": "(.*)"`).FindAllStringSubmatch(golden.Read(t, guide), -1) {
+		process.Env = append(process.Env, setting[1]+"="+setting[2])
+	}
+	for _, setting := range []string{ // these replace the guide's addresses
+		"HTTP_ADDRESS=" + address, "OIDC_ISSUER_URL=" + provider.URL, "PROVIDER_CA_FILES=" + ca,
 		"CLIENT_ID=" + testidp.ClientID, "CLIENT_SECRET=" + testidp.ClientSecret, "COOKIE_SECRET=" + strings.Repeat("k", 32),
-		"EMAIL_DOMAINS=example.org", "REDIRECT_URL=https://" + loginHost + "/oauth2/callback", "COOKIE_DOMAINS=.example.test", "WHITELIST_DOMAINS=.example.test",
-		"REVERSE_PROXY=true", "UPSTREAMS=static://202", "SET_XAUTHREQUEST=true", "SKIP_PROVIDER_BUTTON=true",
+		"REDIRECT_URL=https://" + loginHost + "/oauth2/callback", "COOKIE_DOMAINS=.example.test", "WHITELIST_DOMAINS=.example.test",
 	} {
 		process.Env = append(process.Env, "OAUTH2_PROXY_"+setting)
 	}
@@ -47,6 +56,45 @@ func startOAuth2Proxy(t *testing.T, provider *testidp.Provider) control.Route {
 		return err == nil && conn.Close() == nil
 	}, output.String)
 	return control.Route{Host: loginHost, Port: must(net.ResolveTCPAddr("tcp", address)).Port}
+}
+
+func TestLongSignInThroughOAuth2ProxySurvivesOtherTabs(t *testing.T) {
+	provider := testidp.New(t)
+	provider.User = testidp.Claims{"sub": "anna", "email": "anna@example.org", "email_verified": true}
+	proxy := fmt.Sprint("127.0.0.1:", startOAuth2Proxy(t, provider).Port)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(provider.CA))
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
+	defer transport.CloseIdleConnections()
+	jar := must(cookiejar.New(nil))
+	// redirect requests an address as a browser behind an ingress does, and returns where that leads.
+	redirect := func(address string) string {
+		t.Helper()
+		public := must(url.Parse(address))
+		request := must(http.NewRequestWithContext(t.Context(), http.MethodGet, address, nil))
+		if public.Host == loginHost {
+			request.URL.Scheme, request.URL.Host = "http", proxy
+		}
+		for _, cookie := range jar.Cookies(public) {
+			request.AddCookie(cookie)
+		}
+		response := must(transport.RoundTrip(request))
+		defer response.Body.Close()
+		jar.SetCookies(public, response.Cookies())
+		expect(t, "status of "+public.Path, response.StatusCode, http.StatusFound)
+		return response.Header.Get("Location")
+	}
+
+	const site = "https://" + loginHost
+	first := redirect(site + "/first")
+	redirect(site + "/second")
+	expect(t, "page after the first tab's sign-in", redirect(redirect(first)), "/first")
+
+	jar = must(cookiejar.New(nil))
+	for range 30 {
+		redirect(site + "/poll")
+	}
+	expect(t, "cookies of a page that polls, with the newest", len(jar.Cookies(must(url.Parse(site)))), 10+1)
 }
 
 // startChromium starts a browser that reaches only the ingress and the provider. It has a network namespace of its own, because it

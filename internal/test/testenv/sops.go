@@ -36,10 +36,16 @@ func RequireSOPS(t testing.TB) string {
 	return RequireGoProgram(t, "github.com/getsops/sops/v3/cmd/sops", "v3.13.1")
 }
 
-// RequireOAuth2Proxy puts oauth2-proxy in PATH, and returns its path.
-func RequireOAuth2Proxy(t testing.TB) string {
+// RequireOAuth2Proxy puts the version of oauth2-proxy that a page of the manual names in PATH, and returns its path.
+func RequireOAuth2Proxy(t testing.TB, page string) string {
 	t.Helper()
-	return RequireGoProgram(t, "github.com/oauth2-proxy/oauth2-proxy/v7", "v7.15.6")
+	text, err := os.ReadFile(page)
+	must(t, err)
+	image := regexp.MustCompile(`oauth2-proxy:(v[\d.]+)`).FindSubmatch(text)
+	if image == nil {
+		t.Fatalf("%s names no image of oauth2-proxy", page)
+	}
+	return RequireGoProgram(t, "github.com/oauth2-proxy/oauth2-proxy/v7", string(image[1]))
 }
 
 // UseNewAgeKey gives sops a new key, in place of any earlier one.
