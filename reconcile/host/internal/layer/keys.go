@@ -50,6 +50,10 @@ func (s Survey) mayBeKey(c engine.Change, installed time.Time) bool {
 //
 // A container that has never served may have failed because of what it wrote, so it passes on only the keys that it inherited.
 func (s Survey) FindKeys(data []written.Path) (keys []written.Path) {
+	isCandidate := func(c engine.Change) bool { return c.Added && s.Startup.explains(c, s.Started) && hasKeyName(c) }
+	if !slices.ContainsFunc(s.Changes, isCandidate) { // saves classifying every file again
+		return nil
+	}
 	groups := s.groupByAddedDirectory()
 	hasKey := map[string]bool{} // by the directory that contains a group
 	for name, files := range groups {
