@@ -38,7 +38,7 @@ package schema
 	acme?: #MeshACME
 	// Environment variables of modules. This list and those below need the permissions of their own commands.
 	config?: [...#MeshConfig]
-	// How the SOPS env files that other entries name are read. A file without an entry is read as `raw`, with a warning if that differs.
+	// How the SOPS env files that other entries name are read. Without an entry, a value for which the formats differ is refused.
 	"env-files"?: [...#MeshEnvFile]
 	// Values for the secrets that modules declare with `"given": true`. They are never pruned.
 	secrets?: [...#MeshSecret]

@@ -81,7 +81,7 @@ package schema
 	mounts?: [string]: #MountContent
 	// When the services' images follow their tags, as for an upstream artifact. A service overrides it with `x-mesh-update`.
 	update?: #UpdatePolicy
-	// Refuse the unsupported keys that affect data or isolation, instead of warning of them. `mesh launch` sets it.
+	// `mesh launch` sets it. It does not change what the project expands to.
 	strict?: bool
 }
 
@@ -188,7 +188,7 @@ package schema
 	dockerfile!: #SourcePath
 	// The build context. `.dockerignore` applies. Default: the Dockerfile's directory.
 	context?: #SourcePath
-	// When the Dockerfile's base images follow their tags, as for an upstream artifact.
+	// When the Dockerfile's base images follow their tags, as for an upstream artifact. Default: `automatic`.
 	update?: #UpdatePolicy
 	// Values for the Dockerfile's `ARG` instructions.
 	args?: [string]: string
@@ -258,9 +258,9 @@ package schema
 	kind!: "upstream"
 	// The image to copy.
 	reference!: #Upstream
-	// When the image follows its tag. With `automatic`, the default, the module becomes behind when the tag moves. With
-	// `on-request`, the deployed image stays until you edit `reference` or pass `--update-images`. `on-request-with-data` means
-	// `on-request` if a container of the image has a writable mount or a `VOLUME`.
+	// When the image follows its tag. With `automatic`, the module becomes behind when the tag moves. With
+	// `on-request`, the deployed image stays until you edit `reference` or pass `--update-images`. `on-request-with-data`, the
+	// default, means `on-request` if a container of the image has a writable mount or a `VOLUME`.
 	update?: #UpdatePolicy
 	// The platforms to copy from a multi-platform image. Default: those of the mesh's nodes.
 	platforms?: [...#Platform]

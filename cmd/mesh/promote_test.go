@@ -190,8 +190,10 @@ func TestPromotionKeepsProductionsPasswordAndImages(t *testing.T) {
 
 	commit("open.example.org")
 	m.mustRun("deploy shop-staging -y")
-	m.run(strings.Fields(promoteShop)...).wantExit(exitBlocked).wantStderr("has a password")
-	wantProtectedRoute()
+	m.mustRun(promoteShop)
+	if routes := m.container("n1", "shop").Routes; len(routes) != 1 || routes[0].Host != "open.example.org" || routes[0].PasswordID == "" {
+		t.Errorf("routes = %+v, want the new host name with the password", routes)
+	}
 }
 
 func TestPromotedModuleIgnoresBasesAndPolicies(t *testing.T) {

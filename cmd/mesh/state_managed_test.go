@@ -47,7 +47,7 @@ func managedFields(t testing.TB) []managedField {
 		{"grants", `{"module": "shop", "grant": "privileged"}`, "mesh:grants:write"},
 		{"trust", fmt.Sprintf(`{"prefix": "images.example/team", "keys": [%q]}`, newPublicKey(t)), "mesh:registries:trust"},
 		{"mirrors", `{"host": "images.example", "mirror": "cache.example/images"}`, "mesh:registries:mirror"},
-		{"webhooks", `{"name": "chat", "format": "slack", "types": ["none.*"], "url-from": "a.env#URL"}`, "mesh:events:webhooks"},
+		{"webhooks", `{"name": "chat", "format": "slack", "types": ["gpu.*"], "url-from": "a.env#URL"}`, "mesh:events:webhooks"},
 		{"ssh-access", `"n1"`, "mesh:ssh:configure"},
 		{"roles", `{"name": "auditor", "actions": ["mesh:audit:read"]}`, "mesh:iam:write"},
 		{"operators", `{"name": "bo", "roles": [{"role": "viewer", "on": "module/shop"}]}`, "mesh:iam:write"},

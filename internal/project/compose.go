@@ -79,9 +79,13 @@ func completeCompose(ctx context.Context, p *proposal, o Options) error {
 		return err
 	}
 	if hints.GuessRoutes { // later, the config may have the variables
-		p.flagMissingEnvFiles(expansion.Files, o)
+		if err := p.refuseMissingEnvFiles(expansion.Files, o); err != nil {
+			return err
+		}
 	}
-	p.flagComposePlaceholders()
+	if err := p.checkComposePlaceholders(); err != nil {
+		return err
+	}
 	if problems := source.Check(p.Module); len(problems) > 0 {
 		message := fmt.Sprintf("found %s\nthe Compose project does not build: %s", p.Found, problems[0].Message)
 		return &schema.LaunchError{Message: message, Hints: []string{problems[0].Remedy}}
@@ -150,8 +154,12 @@ func (p *proposal) describeCompose(expansion *composefile.Expansion, o Options) 
 		}
 		for _, port := range r.Ports {
 			published := port.Published()
+			if port.Internal {
+				p.addDecision(`port %d/%s of %s is private, for the mesh's nodes; to make it public, give it "mode: host"`, published.Host, published.Protocol, r.ID)
+				continue
+			}
 			p.addDecision("%s publishes port %d/%s on %s", r.ID, published.Host, published.Protocol,
-				cmp.Or(port.Address, "all of the node's addresses, whatever its firewall says"))
+				cmp.Or(port.Address, "all of the node's addresses, as far as its firewall allows"))
 		}
 	}
 	p.Found = strings.Join(module.Compose.Files, ", ") + ": " + strings.Join(services, ", ")
@@ -199,8 +207,7 @@ func (p *proposal) addUncommittedFile(o Options, file composefile.ConfigFile) er
 	}
 	name := filepath.Join(o.Dir, file.Path)
 	if file.IsEnv {
-		values, warnings, err := composefile.ReadEnvFile(name)
-		p.Notes = append(p.Notes, warnings...)
+		values, err := composefile.ReadEnvFile(name)
 		for key, value := range values {
 			p.Config[file.Name+key] = value
 		}

@@ -40,7 +40,6 @@ var Findings = Group{
 		{"backup.untried", "the trial restore of a module's backup was skipped, for example for lack of space", "remove the cause, then mesh backup trial MODULE"},
 		{"backup.directory", "the target is a directory, and a node with data has not written to it yet", "mount it there or use S3, then mesh backup run MODULE"},
 		{"backup.none", "a module has data, and the mesh has no backup target", "mesh backup target, or mesh backup schedule --exclude MODULE"},
-		{"backup.inconsistent", "the files of a module's last backup changed while they were read", "remove the cause in the message, then mesh backup run MODULE"},
 		{"backup.host", "a node with data lacks restic, or has a host of release 0.4 or earlier", "install the release's package mesh-host there"},
 		{"backup.unsaved", "a replaced container stays, because its files did not fit in a restore point", "free space on the node, or remove the container there"},
 		{"backup.emptied", "a volume or directory has lost all its files; its last full backup is kept", "restore it, or mesh backup run MODULE --allow-empty"},

@@ -57,15 +57,11 @@ func (c *converter) networkName(key string) string {
 	return c.networkNames.uniqueName(network.Name, slugify(network.Name))
 }
 
-// networkSuffix marks an internal network. A module without compose.strict has always run on an open one, and may depend on that.
+// networkSuffix marks an internal network.
 func (c *converter) networkSuffix(key string) string {
 	network := c.Networks[key]
 	keyPath := "networks." + key + ".internal"
 	if !network.Internal {
-		return ""
-	}
-	if c.source != nil && !c.strict {
-		c.addDecision(keyPath, `not imported: containers on this network can reach outside hosts; set "strict": true under "compose" in module.json`)
 		return ""
 	}
 	if network.Name != c.Name+"_"+key {

@@ -150,7 +150,7 @@ func TestEnvFileErrorsQuoteNoValue(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"A=1\nB='hidden": "line 2: unterminated quoted value", "hidden/1+==": "line 1: unexpected character",
-		"A=hidden${": `invalid "${"`, "A=hidden\nB=${C:?$A}": "required variable C has no value",
+		"A=hidden${": "dropped from A;", "A=hidden\nB=${C:?$A}": "dropped from B;",
 	} {
 		got, _ := importAsText(t, tree{"compose.yaml": composeFileWithService(""), ".env": text}.write(t, t.TempDir()))
 		assertContains(t, got, want, "!hidden")

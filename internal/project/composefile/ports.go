@@ -123,8 +123,8 @@ func (c *containerConverter) shouldPublish(p types.ServicePortConfig) bool {
 		// Even an internal port would be open to other modules, and its number would collide with theirs or with Mesh's own servers.
 		c.addWarning(c.keyPath("ports"), `port %d stays private, for the project's own services and mesh port-forward; to publish it, give it "mode: host"`, port)
 		return false
-	case isIngressPort && (len(routes) > 0 || c.isBypassedProxy(c.service)):
-		c.addWarning(c.keyPath("ports"), "port %d is not published, because the ingress serves the route over HTTPS", port)
+	case needsIngressPort(p), isIngressPort && (len(routes) > 0 || hasWebPort(c.service)):
+		c.addWarning(c.keyPath("ports"), "port %d is not published, because the ingress serves HTTP and HTTPS", port)
 		return false
 	case len(routes) > 0 && isWebPort(c.service, p) && !slices.ContainsFunc(c.service.Ports, func(other types.ServicePortConfig) bool {
 		return int(other.Target) == routes[0].Port

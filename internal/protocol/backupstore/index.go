@@ -21,6 +21,8 @@ type Part struct {
 	Roles      []string `json:"roles,omitempty"`      // the PostgreSQL roles that its grants and policies name
 	Live       string   `json:"live,omitempty"`       // why the files are not from one instant
 	ICU        bool     `json:"icu,omitzero"`         // the database or one of its extra ones has an ICU collation
+
+	DatabasesOnly bool `json:"databasesOnly,omitzero"` // the snapshot lacks the volume's other files
 }
 
 // meshKind is the kind of the [Part] that holds the mesh's own backup.

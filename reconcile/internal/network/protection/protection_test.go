@@ -104,22 +104,3 @@ func TestLooseningsFollowsARemovedRouteToItsSuccessor(t *testing.T) {
 		t.Errorf("warnings for an unchanged and a removed module = %+v, want none", got)
 	}
 }
-
-func TestDescribeBypass(t *testing.T) {
-	for name, c := range map[string]struct {
-		resource schema.Resource
-		want     bool
-	}{
-		"published":        {schema.Resource{Ports: []schema.Port{{Container: 80, Host: 8080}}}, true},
-		"the node network": {schema.Resource{Networks: []string{"host"}}, true},
-		"loopback":         {schema.Resource{Ports: []schema.Port{{Container: 80, Address: "127.0.0.1"}}}, false},
-		"another port":     {schema.Resource{Ports: []schema.Port{{Container: 22}}}, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c.resource.Routes = []schema.Route{{Port: 80}}
-			if got := DescribeBypass(c.resource, func(schema.Route) bool { return true }); (got != "") != c.want {
-				t.Errorf("bypass = %q, want one: %t", got, c.want)
-			}
-		})
-	}
-}

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -198,18 +197,8 @@ func hashWriter(ctx context.Context, c *extension.Context, tx pgx.Tx) func(id st
 	return func(id string, hash []byte) error { return c.Secrets.Put(ctx, tx, passwordSecret(id), hash) }
 }
 
-// warnAboutProtection returns the ways around a new password or condition, and what would keep its routes closed.
-func warnAboutProtection(ctx context.Context, q extension.Queryer, mesh compose.Mesh, in api.RouteProtectIn) (warnings []string, _ error) {
-	for _, module := range slices.Sorted(maps.Keys(mesh.Manifests)) {
-		subject := protection.SubjectOf(module, mesh.Environments)
-		isSelected := func(r schema.Route) bool { return protection.Selects(in.RouteSelector, subject, r, in.Host) }
-		for _, r := range mesh.Manifests[module].Document.Resources {
-			r.ID = module + "/" + r.ID
-			if bypass := protection.DescribeBypass(r, isSelected); bypass != "" {
-				warnings = append(warnings, bypass+"; "+protection.BypassRemedy)
-			}
-		}
-	}
+// warnAboutProtection returns what would keep the routes of a new password or condition closed.
+func warnAboutProtection(ctx context.Context, q extension.Queryer, in api.RouteProtectIn) (warnings []string, _ error) {
 	s, err := readState(ctx, q)
 	if err != nil {
 		return nil, err

@@ -251,20 +251,15 @@ SELECT coalesce(string_agg(previews || ' ' || host || ' ' || username, ', ' ORDE
 	wantSeen("with only the password", "true  team", 1)
 }
 
-func TestPlanWarnsOfAPublishedPort(t *testing.T) {
+func TestProtectionClosesAPublishedPort(t *testing.T) {
 	m := newMesh(t)
 	m.Hold(reconciletest.Result(reconciletest.Manifest("shop", "1", func(manifest *schema.Manifest) {
 		manifest.Resources[0].Routes = []schema.Route{{Host: shopHost, Port: 80}}
 		manifest.Resources[0].Ports = []schema.Port{{Container: 80, Host: 8080}}
 	})))
-	m.assign("shop", "n1")
-	const want = "shop/run publishes port 80 on the node"
-	if got := m.planWarnings(); strings.Contains(got, want) {
-		t.Errorf("warnings for an open route = %s, want none about the port", got)
-	}
-	if got := fmt.Sprint(m.restrict(shopRoutes, elsewhere).Warnings); !strings.Contains(got, want) {
-		t.Errorf("warnings of the change = %s, want %q", got, want)
-	}
+	m.deploy("shop", "n1")
+	m.restrict(shopRoutes, elsewhere)
+	const want = "port 8080/tcp of shop/run closes"
 	if got := m.planWarnings(); !strings.Contains(got, want) {
 		t.Errorf("warnings of the plan = %s, want %q", got, want)
 	}

@@ -61,7 +61,7 @@ func protectRoutes(ctx context.Context, c *extension.MethodContext, in api.Route
 	if err != nil {
 		return out, err
 	}
-	if out.Warnings, err = warnAboutProtection(ctx, c.Tx, mesh, in); err != nil {
+	if out.Warnings, err = warnAboutProtection(ctx, c.Tx, in); err != nil {
 		return out, err
 	}
 	return out, enqueueSync(ctx, c.Context, c.Tx)

@@ -29,7 +29,8 @@ func checkSelector(ctx context.Context, q extension.Queryer, mesh compose.Mesh, 
 		return err
 	}
 	isRouted := func(version protection.Module) bool { return len(version.Routes) > 0 }
-	if !slices.ContainsFunc(versions, isRouted) { // a launch withholds the routes of guarded pages until they are protected
+	// A launch withholds the routes of guarded pages until they are protected.
+	if !slices.ContainsFunc(versions, isRouted) || isWithheld(mesh.Manifests[routes.Target], routes) {
 		return nil
 	}
 	var problem error
@@ -43,6 +44,19 @@ func checkSelector(ctx context.Context, q extension.Queryer, mesh compose.Mesh, 
 		remedy = "give the path a route of its own in module.json, or protect a whole route; mesh route ls " + routes.Target + " lists them"
 	}
 	return invalid(fmt.Sprintf("cannot protect %s: %v", protection.Describe(routes), problem), remedy)
+}
+
+// isWithheld reports whether a container without routes has a Traefik rule that names the selector's host and path.
+func isWithheld(manifest compose.Manifest, routes api.RouteSelector) bool {
+	for _, r := range manifest.Document.Resources {
+		for label, rule := range r.Labels {
+			isNamed := strings.Contains(strings.ToLower(rule), routes.Host) && strings.Contains(rule, routes.Path)
+			if len(r.Routes) == 0 && strings.HasPrefix(label, "traefik.http.routers.") && isNamed {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // knownVersions returns a module as its source, its newest build and its nodes have it. It returns none if the routes of its next deploy

@@ -37,7 +37,7 @@ func planVariable(r *request) (*plan, error) {
 	if trimSingleLine(r.value("value")) == "" && r.value(plainField.Name) == "" {
 		return nil, invalidField("value", "enter the value; only a variable that is not secret can be empty")
 	}
-	return r.planConfig("name", api.ConfigChangeIn{Set: map[string]string{r.value("name"): trimSingleLine(r.value("value"))}})
+	return r.planConfig("name", api.ConfigChangeIn{Set: map[string]string{r.value("name"): variableValue(r.value("name"), r.value("value"))}})
 }
 
 // trimSingleLine removes the line break that is often pasted with a password. Text of several lines, such as a key, retains it.
@@ -50,7 +50,7 @@ func trimSingleLine(text string) string {
 
 func envFileForm(r *request) (*form, error) {
 	return &form{Title: "Paste a .env file for " + r.module(), Help: "Variables that it does not mention stay as they are.", Back: r.backToTab("Settings"),
-		Fields: []field{{Name: "env", Label: "Variables", Kind: fieldLines, Secret: true, Required: true, Help: "One NAME=value per line."}, plainField},
+		Fields: []field{{Name: "env", Label: "Variables", Kind: fieldLines, Secret: true, Pasted: true, Required: true, Help: "One NAME=value per line."}, plainField},
 	}, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
+	"github.com/mesh-control/mesh/internal/protocol/projectdir"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -89,7 +90,7 @@ func (p *planner) replacedContainers(node string) map[string][]string {
 		rules := schema.PathRulesOf(successor.Labels)
 		replaced[old.ID] = slices.Concat(rules.Keep, rules.Discard)
 		for _, m := range successor.Mounts {
-			if m.Volume != "" && !m.ReadOnly && (m.Disposable || !p.migrates(node)) {
+			if projectdir.NameOf(module, m) != "" && !m.ReadOnly && (m.Disposable || !p.migrates(node)) {
 				replaced[old.ID] = append(replaced[old.ID], path.Clean(m.Target))
 			}
 		}
@@ -328,7 +329,7 @@ func successorVolume(before, after schema.Manifest, container, kept string) (nam
 			continue
 		}
 		if i := slices.IndexFunc(r.Mounts, func(m schema.Mount) bool { return path.Clean(m.Target) == kept }); i >= 0 {
-			return r.Mounts[i].Volume, true
+			return projectdir.NameOf(after.Module, r.Mounts[i]), true
 		}
 		return written.VolumeName(r.ID, kept), renamed
 	}

@@ -139,7 +139,7 @@ func confirmAndApplyMeshJSON(ctx context.Context, a *cli.App, client *apiclient.
 		}
 		return a.PrintResult(plan, func() {})
 	}
-	values, err := meshjson.DecryptNeededValues(ctx, a, plan) // its warnings precede the question
+	values, err := meshjson.DecryptNeededValues(ctx, plan) // its errors precede the question
 	if err != nil {
 		return err
 	}

@@ -52,6 +52,9 @@ func List(ctx context.Context, dir, private string) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkIgnoreFiles(tree.Files); err != nil {
+		return nil, err
+	}
 	s := &Snapshot{dir: dir, tree: tree, files: maps.Clone(tree.Files), notSource: map[string]bool{}}
 	for _, name := range s.namesOf(private) {
 		delete(s.files, name)
