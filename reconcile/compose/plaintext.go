@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/network/ipscope"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/network/ipscope"
 	"github.com/mesh-control/mesh/schema"
 )
 

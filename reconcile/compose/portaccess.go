@@ -4,22 +4,25 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/protocol/databasetool"
-	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
-	"github.com/mesh-control/mesh/internal/protocol/portaccess"
+	"github.com/mesh-control/mesh/reconcile/internal/network/portaccess"
 	"github.com/mesh-control/mesh/schema"
 )
+
+// A host closes the TCP ports of these modules, and of a container with this variable, without a label.
+var serverModules = []string{"registry", "postgres", "mesh-mysql", "mesh-redis", "postgres-cluster", "broker", "postgres-cluster-proxy"}
+
+const databaseToolVariable = "MESH_DATABASE_TOOL"
 
 // withPortAccess returns an expanded resource with the labels that specify who may reach its ports. declared has the same ports
 // before their expansion.
 func withPortAccess(module string, r schema.Resource, declared []schema.Port) schema.Resource {
 	var access portaccess.Ports
-	isServer := ownmodules.InternalPorts.Includes(module) || r.Env[databasetool.Variable] != ""
+	isServer := slices.Contains(serverModules, module) || r.Env[databaseToolVariable] != ""
 	for i, port := range r.Ports {
 		r.Ports[i].Internal = false
 		switch server := portaccess.ServerOf(port); {
 		case server.Address.IsLoopback():
-		case isServer && !server.UDP: // the host closes it anyway, and a label would restart the server
+		case isServer && !server.UDP: // a label would restart the server
 		case port.Internal, strings.Contains(declared[i].Address, "${node.private-address}"), !server.UDP && isProtectedPort(r, port.Container):
 			access.Internal = append(access.Internal, server)
 		default:

@@ -4,9 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/network/firewall"
-	"github.com/mesh-control/mesh/internal/protocol/portaccess"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/network/portaccess"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -45,6 +44,6 @@ func closingPortWarnings(before, after *schema.Declaration) (warnings []api.Plan
 }
 
 // listensOn assumes that a container on the node's network uses every port.
-func listensOn(r schema.Resource, s firewall.Server) bool {
+func listensOn(r schema.Resource, s portaccess.Server) bool {
 	return slices.Contains(r.Networks, "host") || slices.ContainsFunc(r.Ports, func(p schema.Port) bool { return portaccess.ServerOf(p) == s })
 }

@@ -4,8 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mesh-control/mesh/internal/network/firewall"
-	"github.com/mesh-control/mesh/internal/protocol/portaccess"
+	"github.com/mesh-control/mesh/reconcile/internal/network/portaccess"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -16,7 +15,7 @@ func TestPlanNamesThePortsThatClose(t *testing.T) {
 			{ID: "shop/search", Type: schema.TypeContainer, Ports: []schema.Port{{Container: 7700}}, Labels: access.Label(nil)},
 		}}
 	}
-	port := []firewall.Server{{Port: 7700}}
+	port := []portaccess.Server{{Port: 7700}}
 	unguarded, public, internal := declare(portaccess.Ports{}), declare(portaccess.Ports{Public: port}), declare(portaccess.Ports{Internal: port})
 	closes := []string{"port 7700/tcp of shop/search closes to machines outside the mesh"}
 	for name, c := range map[string]struct {

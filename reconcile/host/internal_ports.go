@@ -21,10 +21,10 @@ import (
 	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
-	"github.com/mesh-control/mesh/internal/protocol/portaccess"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/bootguard"
 	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/network/portaccess"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -86,19 +86,22 @@ func internalServers(resources []schema.Resource, node netip.Addr, isForeign fun
 }
 
 // applicationPorts returns the ports that the resources' labels list. It leaves out an internal one that isForeign.
-func applicationPorts(resources []schema.Resource, isForeign func(firewall.Server) bool) (all portaccess.Ports) {
+func applicationPorts(resources []schema.Resource, isForeign func(firewall.Server) bool) (internal, public []firewall.Server) {
 	for _, r := range resources {
 		ports := portaccess.Of(r)
-		all.Public = append(all.Public, ports.Public...)
-		for _, s := range ports.Internal {
+		for _, port := range ports.Public {
+			public = append(public, firewall.Server(port))
+		}
+		for _, port := range ports.Internal {
+			s := firewall.Server(port)
 			// On the node's network, the container's own server looks like any other program.
 			isOwn := slices.Contains(r.Networks, "host") && !isSSHOrIngress(s)
 			if isOwn || !isForeign(s) {
-				all.Internal = append(all.Internal, s)
+				internal = append(internal, s)
 			}
 		}
 	}
-	return portaccess.Ports{Internal: sortServers(all.Internal), Public: sortServers(all.Public)}
+	return sortServers(internal), sortServers(public)
 }
 
 func isSSHOrIngress(s firewall.Server) bool { return !s.UDP && slices.Contains(publicPorts, s.Port) }
@@ -199,20 +202,20 @@ func (pg *portGuard) guardPorts(ctx context.Context, verify bool) {
 		isKnown := slices.Contains(previous, s) && !isSSHOrIngress(s)
 		return !isLocalOnly(s) && !isKnown && (pg.engine == nil || pg.firewall.isForeignPort(ctx, destinationOf(s)))
 	}
-	applications := applicationPorts(resources, isForeign)
-	applications.Internal = slices.DeleteFunc(applications.Internal, isLocalOnly)
-	applications.Public = slices.DeleteFunc(applications.Public, isLocalOnly)
-	pg.servers = sortServers(slices.DeleteFunc(slices.Concat(internalServers(resources, node, isForeign), applications.Internal), isLocalOnly))
+	private, public := applicationPorts(resources, isForeign)
+	private = slices.DeleteFunc(private, isLocalOnly)
+	public = slices.DeleteFunc(public, isLocalOnly)
+	pg.servers = sortServers(slices.DeleteFunc(slices.Concat(internalServers(resources, node, isForeign), private), isLocalOnly))
 	if pg.node.currentDeclaration() == nil { // it may be damaged while the servers run
 		pg.servers = previous
-		applications.Public = pg.public
+		public = pg.public
 	}
 	forNodes := slices.DeleteFunc(slices.Concat(pg.servers, controllerServers(resources, node)), isLocalOnly)
 
 	policy := pg.currentPolicy()
-	guard := firewall.Guard{Servers: pg.servers, Public: applications.Public, Admitted: policy.Admitted, ForeignBridges: interfaces.ForeignBridges}
+	guard := firewall.Guard{Servers: pg.servers, Public: public, Admitted: policy.Admitted, ForeignBridges: interfaces.ForeignBridges}
 	if !policy.Closed { // the policy opens only Mesh's servers
-		guard.Servers = applications.Internal
+		guard.Servers = private
 	}
 	err = pg.enforceGuard(ctx, guard, verify)
 	if verify || !slices.Equal(previous, pg.servers) {
@@ -223,7 +226,7 @@ func (pg *portGuard) guardPorts(ctx context.Context, verify bool) {
 		status.Addresses = interfaces.Outer[:min(len(interfaces.Outer), admission.MaxAddresses)]
 	}
 	for _, s := range pg.servers {
-		if policy.Closed || !slices.Contains(applications.Internal, s) { // the controller reports them as open otherwise
+		if policy.Closed || !slices.Contains(private, s) { // the controller reports them as open otherwise
 			status.Ports = slices.Compact(append(status.Ports, s.Port))
 		}
 	}

@@ -15,12 +15,12 @@ import (
 
 	"github.com/mesh-control/mesh/internal/network/failover"
 	"github.com/mesh-control/mesh/internal/network/firewall"
-	"github.com/mesh-control/mesh/internal/network/ipscope"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/network/ipscope"
 	"github.com/mesh-control/mesh/schema"
 )
 

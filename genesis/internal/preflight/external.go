@@ -17,7 +17,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/install/external"
-	"github.com/mesh-control/mesh/internal/network/ipscope"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/registry/server"
@@ -117,7 +116,10 @@ func (t Target) checkDatabase(ctx context.Context, isNew bool) Check {
 func isPublicHost(ctx context.Context, hostAndPort string) bool {
 	host, _, _ := net.SplitHostPort(hostAndPort)
 	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // checkHosts reports a name that does not resolve
-	return slices.ContainsFunc(addresses, func(a netip.Addr) bool { return ipscope.IsPublic(a.Unmap()) })
+	tailscale := netip.MustParsePrefix("100.64.0.0/10")
+	return slices.ContainsFunc(addresses, func(a netip.Addr) bool {
+		return a.IsGlobalUnicast() && !a.IsPrivate() && !tailscale.Contains(a.Unmap())
+	})
 }
 
 // runsOnExternal reports whether the mesh is already installed, with the given server external.

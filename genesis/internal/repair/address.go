@@ -21,7 +21,6 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/rollout"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/network/ipscope"
 	"github.com/mesh-control/mesh/internal/network/lostaddress"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
@@ -114,7 +113,10 @@ func (r *repairer) checkEngineIfAddressIsLost(ctx context.Context) error {
 func isLikelySuccessor(lost, candidate string) bool {
 	from, _ := netip.ParseAddr(lost)
 	to, _ := netip.ParseAddr(candidate)
-	return from != to && ((ipscope.IsPublic(from) && ipscope.IsPublic(to)) || netip.PrefixFrom(from, 16).Contains(to))
+	isPublic := func(a netip.Addr) bool {
+		return a.IsGlobalUnicast() && !a.IsPrivate() && !netip.MustParsePrefix("100.64.0.0/10").Contains(a)
+	}
+	return from != to && ((isPublic(from) && isPublic(to)) || netip.PrefixFrom(from, 16).Contains(to))
 }
 
 func (r *repairer) changeAddress(ctx context.Context, to string) error {

@@ -1,10 +1,6 @@
 package composefile
 
-import (
-	"testing"
-
-	"github.com/mesh-control/mesh/internal/protocol/portaccess"
-)
+import "testing"
 
 func TestOnlyPortsWithModeHostArePublic(t *testing.T) {
 	x, err := expandShop(t, tree{"compose.yaml": `services:
@@ -35,8 +31,7 @@ func TestOnlyPortsWithModeHostArePublic(t *testing.T) {
 		"game":   {published: 2, internal: "27015/udp", public: "25565/tcp"},
 	} {
 		r, found := resources[service]
-		access := portaccess.Of(r)
-		internal, public := portaccess.Format(access.Internal...), portaccess.Format(access.Public...)
+		internal, public := r.Labels["mesh.internal-ports"], r.Labels["mesh.public-ports"]
 		if !found || len(r.Ports) != want.published || internal != want.internal || public != want.public {
 			t.Errorf("%s (found: %t) has the ports %+v, internal %q and public %q; want %+v", service, found, r.Ports, internal, public, want)
 		}

@@ -4,5 +4,6 @@
 //   - protection and routeconditions decide and store who may visit a route.
 //   - hostnames lets a host name pass to another module in one push.
 //   - admission tells hosts which machines may reach their internal ports, and endpoints which servers to fail over to.
+//   - portaccess labels the ports of applications as internal or public.
 //   - streams connects operators to nodes, for exec, port-forward, ssh and console.
 package network

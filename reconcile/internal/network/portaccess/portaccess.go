@@ -6,13 +6,11 @@ package portaccess
 
 import (
 	"maps"
-	"net"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -22,15 +20,30 @@ const (
 	labelPublic   = "mesh.public-ports"
 )
 
+// Server is a port on the node. It converts to a firewall.Server, which package compose must not import.
+type Server struct {
+	Address netip.Addr // the zero value means all of the node's addresses
+	Port    uint16
+	UDP     bool
+}
+
+// Protocol returns "tcp" or "udp".
+func (s Server) Protocol() string {
+	if s.UDP {
+		return "udp"
+	}
+	return "tcp"
+}
+
 // Ports are the ports of a container that other machines could reach. Nodes and allowed addresses reach all of them.
 type Ports struct {
-	Internal []firewall.Server // closed to all other machines
-	Public   []firewall.Server // open as far as the node's firewall allows
+	Internal []Server // closed to all other machines
+	Public   []Server // open as far as the node's firewall allows
 }
 
 // ServerOf returns the node's side of an expanded port.
-func ServerOf(p schema.Port) firewall.Server {
-	s := firewall.Server{Port: uint16(p.Published().Host), UDP: p.Protocol == "udp"}
+func ServerOf(p schema.Port) Server {
+	s := Server{Port: uint16(p.Published().Host), UDP: p.Protocol == "udp"}
 	if address, err := netip.ParseAddr(p.Address); err == nil && !address.Unmap().IsUnspecified() {
 		s.Address = address.Unmap()
 	}
@@ -45,7 +58,7 @@ func Of(r schema.Resource) Ports {
 // Label returns a copy of labels that specifies exactly these ports.
 func (p Ports) Label(labels map[string]string) map[string]string {
 	labels = maps.Clone(labels)
-	for name, servers := range map[string][]firewall.Server{labelInternal: p.Internal, labelPublic: p.Public} {
+	for name, servers := range map[string][]Server{labelInternal: p.Internal, labelPublic: p.Public} {
 		if len(servers) == 0 {
 			delete(labels, name)
 			continue
@@ -59,25 +72,25 @@ func (p Ports) Label(labels map[string]string) map[string]string {
 }
 
 // Format returns a list of servers as a label has it.
-func Format(servers ...firewall.Server) string {
+func Format(servers ...Server) string {
 	var words []string
 	for _, s := range servers {
 		word := strconv.Itoa(int(s.Port))
 		if s.Address.IsValid() {
-			word = net.JoinHostPort(s.Address.String(), word)
+			word = netip.AddrPortFrom(s.Address, s.Port).String()
 		}
 		words = append(words, word+"/"+s.Protocol())
 	}
 	return strings.Join(slices.Compact(words), " ")
 }
 
-func parse(list string) (servers []firewall.Server) {
+func parse(list string) (servers []Server) {
 	for word := range strings.FieldsSeq(list) {
 		place, protocol, _ := strings.Cut(word, "/")
 		if server, err := netip.ParseAddrPort(place); err == nil {
-			servers = append(servers, firewall.Server{Address: server.Addr(), Port: server.Port(), UDP: protocol == "udp"})
+			servers = append(servers, Server{Address: server.Addr(), Port: server.Port(), UDP: protocol == "udp"})
 		} else if port, err := strconv.ParseUint(place, 10, 16); err == nil {
-			servers = append(servers, firewall.Server{Port: uint16(port), UDP: protocol == "udp"})
+			servers = append(servers, Server{Port: uint16(port), UDP: protocol == "udp"})
 		}
 	}
 	return servers
