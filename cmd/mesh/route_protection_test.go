@@ -121,7 +121,8 @@ func TestRenamedModuleIsHeldBackUntilItIsProtected(t *testing.T) {
 			m := newWikiMesh(t)
 			m.mustRun("route protect wiki --deploy -y" + m.withPassword)
 			renamed := m.commitAs("handbook", c.host)
-			m.deploy(renamed, "--prune").wantExit(exitPartly).wantStdout("handbook does not serve", "without the password of wiki").wantStderr("mesh " + c.remedy)
+			m.deploy(renamed, "--prune").wantExit(exitPartly).
+				wantStdout("handbook does not serve", "without the password of wiki").wantStderr("mesh " + c.remedy)
 			m.wantServed("ingress= wiki=")
 			m.wantStatus("wiki.test", "/", 401)
 

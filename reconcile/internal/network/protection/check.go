@@ -168,9 +168,9 @@ func (s Set) SignInUsers(module string) (users []Entry) {
 	return users
 }
 
-// findKeeper returns a module that has inherited a removed entry which its own module no longer has, or "".
+// findKeeper returns an environment's module that keeps a removed entry of production, or "".
 func (s Set) findKeeper(e Entry) string {
-	if !e.Removed || e.Previews || s.isDeployed(e.Target, e) {
+	if !e.Removed || e.Previews {
 		return ""
 	}
 	for _, module := range slices.Sorted(maps.Keys(s.Deployed)) {

@@ -166,7 +166,9 @@ func removeConditions(ctx context.Context, c *extension.MethodContext, in api.Ro
 		}
 		removed := []string{id}
 		if id == "" {
-			notSet := &api.Error{Code: api.CodeNotFound, Message: "no " + kind.title + " was set for exactly that target, host and path", Remedy: "mesh route ls"}
+			notSet := &api.Error{
+				Code: api.CodeNotFound, Message: "no " + kind.title + " was set for exactly that target, host and path", Remedy: "mesh route ls",
+			}
 			if removed, err = openCopies(ctx, c, out.RouteSelector, kind.kind, notSet); err != nil {
 				return out, err
 			}

@@ -1,6 +1,7 @@
 package routing_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -202,6 +203,12 @@ func TestLongSignInModuleIsAskedAndCannotVanish(t *testing.T) {
 	reconciletest.Do(m.Mesh, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n1"})
 	m.release(api.ReleaseIn{Kind: api.ReleaseScale})
 	reconciletest.Do(m.Mesh, api.RouteRemoveConditions, api.RouteConditionsRef{RouteSelector: shopRoutes, Auth: true})
+	_, err = api.ModuleRemove.Do(t.Context(), m, api.ModuleRemoveIn{Module: "login"})
+	if refusal, refused := errors.AsType[*api.Error](err); !refused || !strings.Contains(refusal.Remedy, "unprotect shop-preview-a --auth") {
+		t.Fatalf("error while a preview has inherited the sign-in = %+v, want the command that opens it", err)
+	}
+	reconciletest.Do(m.Mesh, api.RouteRemoveConditions, api.RouteConditionsRef{Target: "shop-preview-a", Auth: true})
+	m.deploy("shop-preview-a")
 	m.remove("login")
 }
 
