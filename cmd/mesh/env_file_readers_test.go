@@ -68,7 +68,7 @@ func TestLongCommandsThatReadEnvFilesNeverUseCiphertext(t *testing.T) {
 	t.Run("launch --env-file", func(t *testing.T) {
 		r := envFileReaders{p.as(t)}
 		for module, file := range map[string]string{"clear": "clear.env", "lines": "app.env", "whole": ".env.production"} {
-			r.startProject("")
+			r.startProject("env_file: .env")
 			r.write("clear.env", workingEnv)
 			r.writeEncrypted("app.env", workingEnv)
 			r.writeEncrypted(".env.production", workingEnv)

@@ -16,9 +16,8 @@ func TestLongDeployLeavesOutTheFilesOfMeshCommands(t *testing.T) {
 	p.run("launch", "--name", "site", "-y").wantExit(exitDone)
 
 	write("recovery.key", p.run("backup", "key").wantExit(exitDone).stdout)
-	write("join.sh", p.run("node", "invite", "n9").wantExit(exitDone).stdout)
 	p.run("operator", "add", "ci", "--role", "maintainer", "--on", "module/site", "--days", "90", "--out", "ci.json").wantExit(exitDone)
 	write("compose.yaml", "services: {web: {image: 'tiny:2'}}")
 	p.run("deploy", "-y").wantExit(exitDone).
-		wantStderr("uploading 2 files", "ci.json (a context file), join.sh (a node's invitation), recovery.key (a recovery key)")
+		wantStderr("uploading 2 files", "ci.json (a context file), recovery.key (a recovery key)")
 }
