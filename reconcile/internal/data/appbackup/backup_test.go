@@ -231,6 +231,7 @@ func TestBackupsFollowTheDeployedVersions(t *testing.T) {
 	}
 	m.wantFindings()
 
+	do(m, api.VolumeDiscard, api.PathRulesIn{Module: "shop", Container: "server", Paths: []string{"/data"}})
 	m.release(api.ReleaseIn{Module: "shop"})
 	m.release(api.ReleaseIn{Module: "postgres"})
 	m.wantFindings("backup.uncovered: the backups of shop no longer include database shop of n2, volume files of n1")

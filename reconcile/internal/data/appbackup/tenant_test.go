@@ -19,6 +19,7 @@ func (m *mesh) deployFor(tenant, node string, place api.PlaceIn) {
 	m.t.Helper()
 	do(m, api.PoolPut, api.Pool{Name: tenant})
 	place.Pool, place.Tenant = tenant, tenant
+	place.RelocateStateful = true // each tenant's replica has its own volumes
 	place.Wanted = &api.Wanted{Exclude: slices.DeleteFunc(slices.Clone(nodeNames), func(n string) bool { return n == node })}
 	do(m, api.PlacementPut, place)
 	m.release(api.ReleaseIn{Module: place.Module})
