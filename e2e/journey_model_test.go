@@ -33,6 +33,9 @@ type journeyModel struct {
 	writes   []int // acknowledged
 	seed     int   // a row of the local SQLite file, which only the launch copies
 
+	rolledBack []revision // the sources that a rollback has replaced
+	undone     []int      // the greetings that a rollback has undone since the last one was set
+
 	unkeptFiles bool // a container has data outside its volumes
 }
 
@@ -57,6 +60,15 @@ func (m *journeyModel) noteDeploy(from *checkout, flags ...string) inputs {
 // mayReuse reports whether unchanged source may have a build with that worker image. Mesh reuses it until it has polled the tag.
 func (m *journeyModel) mayReuse(source revision, workerImage int) bool {
 	return slices.ContainsFunc(m.uploads, func(earlier inputs) bool { return earlier.revision == source && earlier.workerImage == workerImage })
+}
+
+// returningGreetings returns the greetings that a deploy of a source may restore. A checkout's local data is part of its upload, so
+// Mesh may also take the same revision for another source.
+func (m *journeyModel) returningGreetings(source revision) []int {
+	if !slices.Contains(m.rolledBack, source) {
+		return nil
+	}
+	return m.undone
 }
 
 // afterReconfiguring returns the inputs after a command with --deploy.

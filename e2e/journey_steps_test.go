@@ -103,6 +103,14 @@ func (j *journey) deploy(c *checkout, flags ...string) {
 	if image := j.workerImage(); len(flags) == 0 && j.model.mayReuse(next.revision, image) {
 		next.workerImage = image
 	}
+	for _, greeting := range j.model.returningGreetings(next.revision) {
+		page, err := j.request(j.model.hosts[0], "")
+		mustSucceed(j.t, err)
+		if strings.Contains(page, fmt.Sprintf("greeting=%d\n", greeting)) {
+			next.greeting = greeting
+			j.model.greeting = greeting
+		}
+	}
 	j.expect(next)
 }
 
@@ -131,6 +139,7 @@ func (j *journey) lastBuild() string {
 
 func (j *journey) nextConfigCommand() string {
 	j.model.greeting = j.nextNumber()
+	j.model.undone = nil
 	return fmt.Sprintf("mesh config set GREETING=%d", j.model.greeting)
 }
 
@@ -166,8 +175,10 @@ func (j *journey) rollBack(c *checkout) {
 	next := j.model.releases[version]
 	j.followHints(c, fmt.Sprintf("mesh rollback %s --to v%d", j.module, version))
 	if pending := j.model.greeting != j.model.deployed.greeting; !pending {
+		j.model.undone = append(j.model.undone, j.model.greeting)
 		j.model.greeting = next.greeting
 	}
+	j.model.rolledBack = append(j.model.rolledBack, j.model.deployed.revision)
 	j.expect(next)
 }
 
