@@ -38,7 +38,7 @@ package schema
 	procfile?: #Procfile
 	// When a release first saves the module's data. `"migrations"` saves it only before a release job or a new outside image.
 	// `"required"` saves all of it before each new build, at any size, or stops the release. Default: before each new build,
-	// unless the data is large.
+	// with only the databases of a large volume.
 	"restore-points"?: #RestorePoints
 	// Seconds for which a release's first replica must serve and stay ready before the others follow. `0` also ignores failed
 	// requests. Default: the controller's setting `soak`, which is 10 seconds.

@@ -154,7 +154,7 @@ var HeldBack = Group{
 		{"Unresolved", "a requirement has no provider", "build and assign a provider; mesh graph MODULE"},
 		{"Ambiguous", "a requirement has several providers", "mesh assign MODULE --node NODE --bind PROVISION=MODULE@NODE"},
 		{
-			"DataElsewhere", "the module would start empty, because its database is on another provider, or it or a volume was renamed",
+			"DataElsewhere", "the module would start empty, because its database is on another provider, it was renamed, or a mount has changed",
 			"restore that provider, or mesh database use MODULE --provider MODULE@NODE --empty; after a rename, mesh module accept MODULE or mesh volume rename",
 		},
 		{"RepositoryChanged", "the module would get the data and secrets of another repository's module", "mesh module accept MODULE, or rename it"},
