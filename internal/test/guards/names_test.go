@@ -39,6 +39,10 @@ var unavoidableNames = map[string]string{
 		reconcile/delivery.ReadAddressMoves reconcile/delivery.AddressMove reconcile/delivery.AddressMove.Consumers
 		reconcile/delivery.AddressMove.InvolvedNodes reconcile/delivery.AddressMove.Nodes reconcile/delivery.AddressMove.Provider
 		reconcile/delivery.Update.Partners reconcile/delivery.ReadTrouble reconcile/delivery.RequestReports`,
+	"no manual shows them, so they may change in any release": `
+		reconcile/compose.ProtectedModule reconcile/delivery.CheckRollbackVolumes reconcile/host/engine.Engine.EnsureBoundVolume
+		reconcile/inventory.NewReplica reconcile/inventory.NewReplica.Check reconcile/inventory.NewReplica.Module
+		reconcile/inventory.NewReplica.Named reconcile/inventory.NewReplica.Present reconcile/secrets.Config.DeployedManifests`,
 }
 
 // Every exported name of a public package must keep working once it is released.
