@@ -47,7 +47,7 @@ func TestExtraDatabaseIsNeverOmittedSilently(t *testing.T) {
 		}
 	}
 
-	m.record(application("shop", "2", func(next *schema.Manifest) {
+	m.record(application("shop", "2", withVolume, func(next *schema.Manifest) {
 		next.Requires = append(next.Requires, schema.Requirement{Name: "mysql", Optional: true, Databases: &[]string{"queue"}})
 	}))
 	m.release(api.ReleaseIn{Module: "shop"})
