@@ -158,7 +158,7 @@ func TestLongJoinErrorsIncludeRemedy(t *testing.T) {
 	j.run("node", "invite", "n1").wantExit(exitFailed).
 		wantStderr("another machine is recorded as node n1", "mesh node invite n1 --rejoin", "mesh node forget n1")
 	j.run("node", "invite", "n7", "--rejoin").wantExit(exitFailed).wantStderr("there is no node n7", "hint: mesh node invite n7")
-	j.run("node", "invite", "n.7").wantExit(exitUsage).wantStderr(`node name "n.7" must match`)
+	j.run("node", "invite", "n.7").wantExit(exitUsage).wantStderr(`node name "n.7" must start with a lower-case letter`)
 
 	line := j.newJoinArgs("n2")
 	token, err := api.ParseJoinToken(line[1])
@@ -180,7 +180,7 @@ func TestLongJoinErrorsIncludeRemedy(t *testing.T) {
 	refused("an altered token", strings.Replace(line[1], line[1][40:44], "AAAA", 1), "truncated or corrupted")
 	refused("a forged nonce", forged(func(t *api.JoinToken) { t.Nonce = "x" }), "invalid join token for node n2", "hint: mesh node invite n2")
 	refused("a token for another node", forged(func(t *api.JoinToken) { t.Node = "n3" }), "invalid join token for node n3")
-	refused("a name with a dot", forged(func(t *api.JoinToken) { t.Node = "n2.x" }), `node name "n2.x" must match`)
+	refused("a name with a dot", forged(func(t *api.JoinToken) { t.Node = "n2.x" }), `node name "n2.x" must start with a lower-case letter`)
 	refused("a controller that is not there", forged(func(t *api.JoinToken) { t.URL = "https://127.0.0.1:1" }),
 		"cannot reach the controller", "hint: check that this machine can reach that address")
 	// "i/o timeout" shows that the join command enforced its own deadline. The kernel's connect timeout would

@@ -64,7 +64,7 @@ func TestLaunchPlanNamesFieldsAndLeavesTheProjectsTextAlone(t *testing.T) {
 	startInspector(m)
 	signIn(m, "root", admin).postPairs("/new/compose", url.Values{}, "name", "shop", "plain", "FLAGS=--host",
 		"compose", "services: {worker: {image: 'tiny:1', command: ['${FLAGS}']}}").
-		wantStatus(http.StatusOK).wantText("name one with the field Port", "FLAGS=--host is in module.json").wantNoText("--port")
+		wantStatus(http.StatusOK).wantText("name it with the field Port", "FLAGS=--host is in module.json").wantNoText("--port")
 }
 
 func TestLongSlowRepositoryDelaysNoOtherInspection(t *testing.T) {

@@ -11,7 +11,7 @@ func protectForm(r *request) (*form, error) {
 		{Name: "user", Label: "User name", Value: "mesh", Required: true},
 		{Name: "password", Label: "Password", Secret: true, Required: true, Help: "Only a hash is stored."},
 		{Name: "host", Label: "Host name", Help: "Optional. Protects only the routes of this name."},
-		{Name: "path", Label: "Path", Help: "Optional. Protects only the route with this path, and those below it."},
+		{Name: "path", Label: "Path", Help: "Optional. Protects only this path, and those below it."},
 	}}, nil
 }
 

@@ -17,7 +17,7 @@ func TestMistypedHostAndRemovalOfAProtectedDomainAreRefused(t *testing.T) {
 	protect := func(host string) response {
 		return root.fill(domains+"/protect", "user", "team", "password", "hunter2-s3cret", "host", host)
 	}
-	root.submit(protect("staf.example.org")).wantText("cannot protect staf.example.org of shop")
+	protect("staf.example.org").wantText("cannot protect staf.example.org of shop")
 	root.get(domains).wantNoText("team")
 
 	root.finish(root.confirm(protect("staff.example.org")))
