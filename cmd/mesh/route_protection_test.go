@@ -157,6 +157,39 @@ func TestPathIsProtectedWithoutARouteOfItsOwn(t *testing.T) {
 	m.wantStatus("wiki.test", "/admin/", 200)
 }
 
+func TestProtectionFollowsARenamedRouteButNotAnAddedOne(t *testing.T) {
+	m := newWikiMesh(t)
+	deploy := func(paths ...string) {
+		routes := `{"host": "wiki.test", "port": 80}`
+		for _, path := range paths {
+			routes += fmt.Sprintf(`, {"host": "wiki.test", "port": 80, "path": %q}`, path)
+		}
+		m.repo.Write("app/module.json", fmt.Sprintf(`{"name": "wiki", "artifacts": {"app": {"kind": "upstream", "reference": "%s/app:1"}},
+			"resources": [{"id": "run", "type": "container", "artifact": "app", "routes": [%s]}]}`, m.host, routes))
+		m.repo.Commit("Change the routes")
+		m.mustRun("deploy wiki -y")
+	}
+	deploy("/admin")
+	m.mustRun("route protect wiki --path /admin --deploy -y" + m.withPassword)
+	deploy("/staff")
+	m.wantStatus("wiki.test", "/staff", 401)
+	deploy("/staff", "/api")
+	for path, want := range map[string]int{"/": 200, "/api": 200, "/admin": 401, "/staff": 401} {
+		m.wantStatus("wiki.test", path, want)
+	}
+}
+
+func TestRollbackToAnotherHostNameKeepsTheNarrowerList(t *testing.T) {
+	m := newWikiMesh(t)
+	m.commitAs("wiki", "new.test")
+	m.mustRun("route protect wiki --from 192.0.2.0/24", "deploy wiki -y", "route protect wiki --host new.test --from 192.0.2.7 --deploy -y")
+	want, _ := requiredFor(m.applied()["n1"], "new.test", "/")
+	m.mustRun("rollback wiki --to v1 -y")
+	if got, _ := requiredFor(m.applied()["n1"], "wiki.test", "/"); got != want {
+		t.Errorf("wiki.test requires %q, want %q", got, want)
+	}
+}
+
 func TestProtectionOfAnUnknownHostAndRemovalOfAProtectedDomainAreRefused(t *testing.T) {
 	m := newWikiMesh(t)
 	apply := func(fields string) result {

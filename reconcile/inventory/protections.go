@@ -24,12 +24,14 @@ const protectionsSQL = `
 WITH used AS (` + deployedProtectionsSQL + `),
 deployed AS (SELECT DISTINCT module, id FROM used WHERE state <> 'dropped'),
 entry AS (
-  SELECT id, previews, target, host, path, removed, false AS opens, NULL::jsonb AS auth FROM mesh.operator_passwords
+  SELECT id, previews, target, host, path, removed, false AS opens, NULL::jsonb AS auth, NULL::jsonb AS ranges FROM mesh.operator_passwords
   UNION ALL SELECT id, previews, target, host, path, removed, kind LIKE 'open-%',
-    CASE WHEN NOT removed OR id IN (SELECT id FROM used WHERE state = 'current') THEN spec->'auth' END FROM mesh.route_conditions)
+    CASE WHEN NOT removed OR id IN (SELECT id FROM used WHERE state = 'current') THEN spec->'auth' END,
+    CASE WHEN target IN (SELECT target FROM mesh.route_conditions WHERE kind = 'from' AND host <> '') THEN spec->'from' END FROM mesh.route_conditions)
 SELECT jsonb_build_object(
   'Entries', (SELECT jsonb_agg(
-      jsonb_build_object('ID', id, 'previews', previews, 'target', target, 'host', host, 'path', path, 'Removed', removed, 'Opens', opens, 'Auth', auth)
+      jsonb_build_object('ID', id, 'previews', previews, 'target', target, 'host', host, 'path', path, 'Removed', removed, 'Opens', opens,
+        'Auth', auth, 'From', ranges)
       ORDER BY previews, target, length(path) DESC, path, host DESC, removed, id)
     FROM entry WHERE NOT removed OR id IN (SELECT id FROM deployed)),
   'Served', (SELECT jsonb_agg(route || jsonb_build_object('Module', module, 'Container', container, 'ModuleRemoved', module_removed)
@@ -51,7 +53,10 @@ func recordProtections(ctx context.Context, tx pgx.Tx, routes []declaredRoute) e
 WITH pushed AS (SELECT key AS module, ARRAY(SELECT jsonb_array_elements_text(value)) AS ids FROM jsonb_each($1)),
 changed AS (UPDATE mesh.last_protections l SET ids = p.ids FROM pushed p WHERE l.module = p.module AND l.ids <> p.ids),
 served AS (
-  SELECT r->>'Host' AS host, r->>'Path' AS path, r->>'Module' AS module, r->>'Container' AS container, r->'Route' AS route,
+  SELECT r->>'Host' AS host, r->>'Path' AS path, r->>'Module' AS module, r->>'Container' AS container,
+    (r->'Route') || CASE WHEN EXISTS (SELECT FROM mesh.manifest_documents d WHERE d.digest = r->>'Manifest'
+      AND NOT jsonb_path_exists(d.document, '$.resources[*] ? (@.id == $Container).routes[*].path ? (@ == $Route.path || @ like_regex "[$]")', r))
+      THEN '{"Separated": true}'::jsonb ELSE '{}' END AS route,
     r->'Route' ? 'password-id' AS protected FROM jsonb_array_elements($2) r),
 opened AS (DELETE FROM mesh.protected_routes p USING served s WHERE (p.host, p.path) = (s.host, s.path) AND NOT s.protected),
 stored AS (

@@ -31,6 +31,7 @@ type declaredRoute struct {
 	compose.RouteClaim
 	Container string
 	Route     schema.Route
+	Manifest  string `json:",omitempty"` // its digest, if the route is protected
 }
 
 // RecordRoutes stores the routes of a declaration that is being pushed, which gives their host names to their modules.
@@ -49,7 +50,11 @@ func RecordRoutesOfPartners(ctx context.Context, tx pgx.Tx, pushed schema.Declar
 		for _, route := range resource.Routes {
 			claim := compose.RouteClaim{Module: schema.ModuleOf(resource.ID), Host: route.Host, Path: route.Prefix()}
 			if !seen[claim] { // the copies of a container have the same routes
-				routes = append(routes, declaredRoute{claim, path.Base(copies.First(resource)), route})
+				declared := declaredRoute{RouteClaim: claim, Container: path.Base(copies.First(resource)), Route: route}
+				if route.PasswordID != "" {
+					declared.Manifest = pushed.Modules[claim.Module]
+				}
+				routes = append(routes, declared)
 				seen[claim] = true
 			}
 		}

@@ -17,6 +17,10 @@ func stripping(r Route) Route {
 	return r
 }
 
+func list(id, host, from string) Entry {
+	return Entry{Target: "shop", Host: host, ID: id, From: []string{from}}
+}
+
 func served(module string, r Route, ids string) []ServedRoute {
 	r.PasswordID = ids
 	return []ServedRoute{{Route: r, Module: module}}
@@ -25,6 +29,7 @@ func served(module string, r Route, ids string) []ServedRoute {
 func TestProtectClosesRoutesWhoseNamesChange(t *testing.T) {
 	shop, staging := Subject{Module: "shop"}, Subject{Module: "shop-staging", Environment: "staging"}
 	root, www := routeTo("web", "shop.test", "/"), routeTo("web", "www.test", "/")
+	staff := routeTo("web", "shop.test", "/staff")
 	stagingRoot := routeTo("web", "staging.shop.test", "/")
 	whole, admin := entry("id-a", "", false), entry("id-a", "/admin", false)
 	oldHost := Entry{Target: "shop", Host: "old.test", ID: "id-a"}
@@ -54,6 +59,21 @@ func TestProtectClosesRoutesWhoseNamesChange(t *testing.T) {
 			module: Module{Subject: shop, Routes: []Route{root, routeTo("db", "shop.test", "/db")}},
 			want:   "web:shop.test/= db:shop.test/db=id-a web:shop.test/admin=id-a",
 		},
+		"renamed route": {
+			set:    Set{Entries: []Entry{admin}, Served: served("shop", routeTo("web", "shop.test", "/admin"), "id-a")},
+			module: Module{Subject: shop, Routes: []Route{root, staff}, Claims: []Claim{{"shop", "shop.test", "/"}, {"shop", "shop.test", "/admin"}}},
+			want:   "web:shop.test/= web:shop.test/staff=id-a web:shop.test/admin=id-a",
+		},
+		"renamed route and host name": {
+			set:    Set{Entries: []Entry{admin}, Served: served("shop", routeTo("web", "old.test", "/admin"), "id-a")},
+			module: Module{Subject: shop, Routes: []Route{root, staff}},
+			want:   "web:shop.test/= web:shop.test/staff=id-a web:shop.test/admin=id-a",
+		},
+		"route that an earlier version has dropped": {
+			set:    Set{Entries: []Entry{admin}, Served: served("shop", routeTo("web", "shop.test", "/admin/old"), "id-a")},
+			module: Module{Subject: shop, Routes: []Route{root, staff}, Claims: []Claim{{"shop", "shop.test", "/"}}},
+			want:   "web:shop.test/= web:shop.test/staff= web:shop.test/admin=id-a",
+		},
 		"changed host name": {
 			set:    Set{Entries: []Entry{oldHost}},
 			module: Module{Subject: shop, Routes: []Route{root, www}, Claims: []Claim{{"shop", "www.test", "/"}}},
@@ -69,8 +89,13 @@ func TestProtectClosesRoutesWhoseNamesChange(t *testing.T) {
 			module: Module{Subject: shop, Routes: []Route{www}, Claims: []Claim{{"shop", "www.test", "/"}}},
 			want:   "web:www.test/=", held: ErrNoRoute.Error(),
 		},
-		"a moved list does not replace the module's": {
-			set:    Set{Entries: []Entry{{Target: "shop", Host: "old.test", ID: "from-all"}, entry("from-office", "", false)}},
+		"a narrower moved list replaces the module's": {
+			set:    Set{Entries: []Entry{list("from-desk", "old.test", "192.0.2.7"), list("from-office", "", "192.0.2.0/24")}},
+			module: Module{Subject: shop, Routes: []Route{root}},
+			want:   "web:shop.test/=from-desk",
+		},
+		"a wider moved list does not replace the module's": {
+			set:    Set{Entries: []Entry{list("from-all", "old.test", "0.0.0.0/0"), list("from-office", "", "192.0.2.0/24")}},
 			module: Module{Subject: shop, Routes: []Route{root}},
 			want:   "web:shop.test/=from-office", held: ErrNoRoute.Error(),
 		},

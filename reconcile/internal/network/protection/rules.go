@@ -43,7 +43,7 @@ func (f ruleFinder) find(r Route) []rule {
 		case namesHost && (!e.Removed || f.set.keeps(f.module.Module, e)):
 			named = append(named, rule{Entry: e, path: e.Path})
 		case namesHost || f.followsHost(e, r):
-			inferred = append(inferred, rule{Entry: e, path: e.Path})
+			inferred = append(inferred, rule{Entry: e, path: e.Path, movedHost: !namesHost})
 		}
 		if e.Path != "" && f.followsPath(e, r) {
 			inferred = append(inferred, rule{Entry: e, path: r.Prefix()})
@@ -73,8 +73,8 @@ func (f ruleFinder) followsHost(e Entry, r Route) bool {
 	return !f.module.routesHost(f.hostOf(e)) && (isNew || f.module.Inherits(e))
 }
 
-// followsPath reports whether an entry for another path applies to a route. If that path no longer leads to its container, the entry
-// applies to the container's new routes, and stays with them.
+// followsPath reports whether an entry for another path applies to a route. If that path no longer leads to its container, or has lost
+// its declared route, the entry applies to the container's new routes, and stays with them.
 func (f ruleFinder) followsPath(e Entry, r Route) bool {
 	m := f.module
 	return slices.ContainsFunc(f.set.Served, func(old ServedRoute) bool {
@@ -88,8 +88,19 @@ func (f ruleFinder) followsPath(e Entry, r Route) bool {
 			hasSamePaths := !old.StripPath || other.Prefix() == old.Prefix()
 			return m.serves(other, old.Prefix()) && old.ledTo(other) && hasSamePaths
 		}
-		return m.isNew(r) && old.ledTo(r) && !slices.ContainsFunc(m.Routes, stillServes)
+		hasMoved := old.ledTo(r) && !slices.ContainsFunc(m.Routes, stillServes)
+		return m.isNew(r) && (hasMoved || m.renames(old, r))
 	})
+}
+
+// renames reports whether the version drops a declared route, and r may be its new name.
+func (m Module) renames(old ServedRoute, r Route) bool {
+	if old.Separated || cmp.Or(old.Container, r.Container) != r.Container || covers(r.Prefix(), old.Prefix()) {
+		return false
+	}
+	isDeclared := slices.ContainsFunc(m.Routes, func(other Route) bool { return other.Prefix() == old.Prefix() && old.ledTo(other) })
+	droppedEarlier := m.claimsHost(old.Module, r.Host) && !slices.Contains(m.Claims, Claim{old.Module, old.Host, old.Prefix()})
+	return !isDeclared && !droppedEarlier
 }
 
 // ledTo reports whether the route had the same container and port as r. Those that an older controller pushed name no container.
