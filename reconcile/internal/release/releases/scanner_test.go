@@ -37,6 +37,9 @@ func (l *lab) startScanningHost(node string, results nodescan.Out, capabilities 
 		if err := json.Unmarshal(order.Payload, &in); err != nil {
 			l.T.Error(err)
 		}
+		if failure := results[in.Module].Failure; failure != "" {
+			return command.Answer{ID: order.ID, State: command.StateFailed, Message: failure}
+		}
 		answer.Result, _ = json.Marshal(results[in.Module].Paths)
 		return answer
 	})
@@ -68,10 +71,10 @@ func TestPushScansEachNodeOnceAndDecidesForEachModule(t *testing.T) {
 	push("1")
 
 	second := push("2")
-	l.wantParts(second, "clean succeeded, older failed, slow failed, unread succeeded, writer failed")
+	l.wantParts(second, "clean succeeded, older failed, slow failed, unread failed, writer failed")
 	for module, want := range map[string]string{
 		"older": "/app/older in older/run on n2", "slow": "n1 could not list the files", "writer": "/app/writer in writer/run on n1",
-		"unread": "n1 was not checked for data outside volumes: the engine is down",
+		"unread": "n1 could not list the files outside volumes: the engine is down",
 	} {
 		part := l.current(second.Parts[slices.Index(modules, module)].ID)
 		if got := part.Message + strings.Join(part.Warnings, "\n"); !strings.Contains(got, want) {
@@ -82,4 +85,29 @@ func TestPushScansEachNodeOnceAndDecidesForEachModule(t *testing.T) {
 	if got := current.Load(); got != 1 {
 		t.Errorf("scans on the current host = %d, want 1", got)
 	}
+}
+
+func TestFailedScanStopsOnlyTheDeployOfARunningModule(t *testing.T) {
+	l := &lab{Mesh: reconciletest.New(t)}
+	l.startScanningHost("n1", nodescan.Out{"blog": {Failure: "the engine is down"}})
+	release := func(in api.ReleaseIn, want string) {
+		t.Helper()
+		in.Module = "blog"
+		id := l.start(in)
+		reconciletest.Until(t, "the release has ended", func() bool { return l.current(id).Done() })
+		if got := l.current(id); got.State != want {
+			t.Fatalf("release %d = %s: %s; want %s", id, got.State, got.Message, want)
+		}
+	}
+	stop := api.ReleaseIn{Kind: api.ReleaseScale, Stopped: new(true)}
+	l.build("blog", "1")
+	l.assign("blog", "n1")
+	release(api.ReleaseIn{}, api.ReleaseSucceeded)
+	l.build("blog", "2")
+	release(api.ReleaseIn{}, api.ReleaseFailed)
+
+	release(stop, api.ReleaseSucceeded)
+	release(api.ReleaseIn{}, api.ReleaseSucceeded)
+	release(api.ReleaseIn{Kind: api.ReleaseScale, Stopped: new(false)}, api.ReleaseSucceeded)
+	release(api.ReleaseIn{Kind: api.ReleaseRollback}, api.ReleaseSucceeded)
 }

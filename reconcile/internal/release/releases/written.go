@@ -167,6 +167,13 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 				"name their directory in mesh volume add or mesh volume discard")
 			return false, nil
 		}
+		// A silent node, or one whose owner has turned scans off, must not stop every deploy. Its host carries the data over.
+		hasTried := scan.State == command.StateSucceeded || (scan.State == command.StateFailed && scan.Reason != command.Refused)
+		if result.Failure != "" && hasTried && r.stopsForData() {
+			r.skipRemaining(fmt.Sprintf("nothing was changed, because %s could not list the files outside volumes: %s; "+
+				"try again, or first run mesh stop %s, which saves them in a restore point", node, result.Failure, r.Module))
+			return false, nil
+		}
 		paths := onNode(node, result.Paths)
 		if result.Failure != "" {
 			warnings = append(warnings, fmt.Sprintf("%s was not checked for data outside volumes: %s", node, result.Failure))
