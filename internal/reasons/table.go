@@ -174,7 +174,7 @@ var HeldBack = Group{
 		{"PathConflict", "another resource on the node uses the same path", "change one of the paths and commit"},
 		{"RolledBack", "this version failed before, and is not tried again unasked", "change its source or settings, or mesh deploy MODULE --retry"},
 		{"AwaitsProvider", "it would get a provider's new address, and the push does not release that provider", "push both, or mesh deploy MODULE"},
-		{"AwaitsConsumer", "its address changes, and a module that uses it is held back", "fix that module, and push again"},
+		{"AwaitsConsumer", "its address changes, and a module that uses it is held back, or is not part of the deploy", "fix that module, and push both"},
 		{"AwaitsSuccessor", "the module that replaces it, or takes over its host name, is held back", "mesh why MODULE, for the new module"},
 		{"BeingScaled", "the numbers of the module's copies are changing", "mesh status"},
 		{"DataBusy", "a restore, move or removal of the module is in progress, or its data is incomplete", "mesh backup status"},

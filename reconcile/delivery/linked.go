@@ -90,7 +90,7 @@ func (s pushScope) holdTogether(in pushInputs, move AddressMove, pushed []string
 			stays = true
 			s.linked[move.Provider] = api.Blocked{
 				Module: move.Provider, Reason: awaitsConsumer, Message: "its address changes, but " + consumer + ", which uses it, is held back",
-				Remedy: "fix " + consumer + " and push again, or release the provider alone: mesh deploy " + move.Provider,
+				Remedy: "fix " + consumer + " and push again, or release the provider alone: mesh stop " + consumer + " && mesh deploy " + move.Provider,
 			}
 		}
 	}

@@ -3,7 +3,6 @@ package releases
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -26,10 +25,14 @@ const (
 	providerNotReady = "ProviderNotReady"
 	databasePending  = "DatabasePending"
 	tooFewMembers    = "TooFewMembers"
+	awaitsConsumer   = "AwaitsConsumer"
 )
 
 // planModule plans a drafted release of one module, and returns the reasons why it cannot start.
 func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
+	if err := p.readDatabases(ctx, q); err != nil {
+		return nil, err
+	}
 	p.plan()
 	if !p.isPart() || len(p.replicas(p.Module)) > 0 { // a push may complete a removal
 		if err := p.checkNotRemoved(); err != nil {
@@ -41,9 +44,6 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	}
 	p.skipSilentNodes()
 	if err := p.recordVersions(ctx, q); err != nil {
-		return nil, err
-	}
-	if err := p.warnAboutOtherDatabases(ctx, q); err != nil {
 		return nil, err
 	}
 	if err := p.checkJobsHaveData(ctx, q); err != nil {
@@ -63,7 +63,11 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 	if err != nil {
 		return nil, err
 	}
-	blocked = slices.Concat(blocked, p.checkMembers(), cutOff)
+	strands, err := p.checkConsumers(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	blocked = slices.Concat(blocked, p.checkMembers(), cutOff, strands)
 	for _, node := range sortedKeys(p.Targets) {
 		for _, c := range p.conflicts.On(node) {
 			blocked = append(blocked, api.Blocked{Module: p.Module, Reason: nodeNotReady, Message: c.String(), Remedy: c.Remedy()})
@@ -197,21 +201,6 @@ func (p *planner) checkNotRejected() []api.Blocked {
 		}
 	}
 	return nil
-}
-
-// warnAboutOtherDatabases warns if the release jobs reach only one of the module's databases.
-func (p *planner) warnAboutOtherDatabases(ctx context.Context, q extension.Queryer) error {
-	i := slices.IndexFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob && s.Module == p.Module })
-	if i < 0 {
-		return nil
-	}
-	several, err := secrets.UsesSeveralDatabases(ctx, q, p.Module)
-	if several {
-		p.Warnings = distinct(append(p.Warnings, fmt.Sprintf(
-			"the replicas use different databases, and %s reaches only that of %s; for each other one, run mesh run %[1]s --node NODE",
-			p.steps[i].Job, p.steps[i].Node)))
-	}
-	return err
 }
 
 // recordVersions notes the module's versions before and after the release.

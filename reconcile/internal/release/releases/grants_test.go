@@ -2,6 +2,7 @@ package releases_test
 
 import (
 	"encoding/json"
+	"slices"
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -52,7 +53,7 @@ func TestRunningJobKeepsItsLogin(t *testing.T) {
 	l.wantLog("n4 -grant:n3")
 }
 
-func TestDeployWarnsThatJobReachesOneOfSeveralDatabases(t *testing.T) {
+func TestDeployRunsTheJobForEachOfSeveralDatabases(t *testing.T) {
 	l := newDeployedLab(t)
 	l.assign("db", "n3")
 	reconciletest.Do(l.Mesh, api.DatabaseUse, api.DatabaseUseIn{Module: "shop", Provider: "db@n3", Name: "shop", Empty: true, Alongside: true})
@@ -60,7 +61,15 @@ func TestDeployWarnsThatJobReachesOneOfSeveralDatabases(t *testing.T) {
 		reconciletest.Do(l.Mesh, api.AssignmentAdd, api.AssignIn{Module: "shop", Node: node, Bindings: map[string]string{"sql": provider}})
 	}
 	l.build("shop", "2")
-	l.wantWarning(l.finish(l.deploy("shop"), api.ReleaseSucceeded), "shop/migrate reaches only that of n1")
+	var got []string
+	for _, s := range l.finish(l.deploy("shop"), api.ReleaseSucceeded).Steps {
+		if s.Kind == api.StepJob && s.State == api.StepDone {
+			got = append(got, s.Node)
+		}
+	}
+	if want := []string{"n1", "n3"}; !slices.Equal(got, want) {
+		t.Errorf("nodes that ran the job = %q, want %q", got, want)
+	}
 }
 
 func TestOnlyDeploySwitchesToUnmigratedDatabase(t *testing.T) {

@@ -24,6 +24,7 @@ type planner struct {
 	last      map[string]delivery.Pushed // see [release.relevantPart]
 	declared  map[string]versions        // by module; only for the release's own, and those with release jobs
 	switching map[replica]bool           // running replicas that get another database
+	databases replicaDatabases
 
 	steps    []step
 	lateJobs []step           // release jobs that follow the whole nodes; see lacksLoginUntilPushed
@@ -270,7 +271,7 @@ func (p *planner) newGrants(node, module, consumer string, replicas []string) []
 }
 
 // dueJobs returns the steps for a module's release jobs, if one of the replicas gets a version that is new to the
-// mesh, or another database.
+// mesh, or another database. If the replicas have different databases, the jobs run for each.
 func (p *planner) dueJobs(module string, replicas []string) []step {
 	skipsOwnJobs := module == p.Module && p.Kind != api.ReleaseDeploy
 	if p.migrated[module] || skipsOwnJobs {
@@ -282,25 +283,30 @@ func (p *planner) dueJobs(module string, replicas []string) []step {
 	if len(replicas) == 0 {
 		return nil
 	}
-	// Prefer a node that runs the module, because the job may need its volumes.
-	node := replicas[max(0, slices.IndexFunc(replicas, func(node string) bool { return p.reachable(node) && p.last[node].Has(module) }))]
 	var steps []step
-	for _, job := range jobs.ReleaseJobs(module, p.Targets[node].state().Resources) {
-		s := newStep(api.StepJob, node, module)
-		s.Job = job
-		steps = append(steps, s)
+	for _, group := range p.databases.group(module, replicas) {
+		// Prefer a node that runs the module, because the job may need its volumes.
+		node := group[max(0, slices.IndexFunc(group, func(node string) bool { return p.reachable(node) && p.last[node].Has(module) }))]
+		for _, job := range jobs.ReleaseJobs(module, p.Targets[node].state().Resources) {
+			s := newStep(api.StepJob, node, module)
+			s.Job = job
+			steps = append(steps, s)
+		}
 	}
 	p.migrated[module] = true
 	return steps
 }
 
-// isNewVersion reports whether a node gets a manifest that no node has, or only new settings that no node has. The
+// isNewVersion reports whether a node gets a manifest, or only new settings, that no node with its database has. The
 // later waves of a push get neither.
 func (p *planner) isNewVersion(module, node string) bool {
 	state := p.Targets[node].state()
 	version := state.Version(module)
 	onlySettings := p.last[node].Modules[module] == version.Manifest
-	for _, other := range p.declared[module] {
+	for otherNode, other := range p.declared[module] {
+		if p.databases.differ(module, node, otherNode) {
+			continue
+		}
 		if other.Manifest == version.Manifest && (!onlySettings || other.Digest() == version.Digest()) {
 			return false
 		}

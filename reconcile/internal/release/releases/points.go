@@ -107,7 +107,7 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 			continue
 		}
 		if next = t.state().Modules[module]; isJob {
-			deploy.Jobs = append(deploy.Jobs, s.Job)
+			deploy.Jobs = distinct(append(deploy.Jobs, s.Job))
 		} else if last := p.last[s.Node].Modules[module]; last != next && !slices.Contains(previous, last) {
 			previous = append(previous, last)
 		}

@@ -221,7 +221,19 @@ func TestPlanOfAPushListsEachModulesRelease(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("steps = %q, want %q", got, want)
 	}
-	l.wantWarning(l.finish(l.deploy("db"), api.ReleaseSucceeded), "shop uses the old address of db")
+}
+
+func TestDeployMovesNoProviderAwayFromARunningConsumer(t *testing.T) {
+	l := newDeployedLab(t)
+	l.build("db", "2", func(m *schema.Manifest) { m.Provides[0].Port++ })
+	l.wantRefused(api.ReleaseIn{Module: "db"}, "the modules that use it would keep the old one")
+	l.wantParts(l.finish(l.push(nodeNames...).Release, api.ReleaseSucceeded), "db succeeded, shop succeeded")
+	rollback := l.finish(l.start(api.ReleaseIn{Module: "db", Kind: api.ReleaseRollback}), api.ReleaseSucceeded)
+	l.wantWarning(rollback, "shop uses the old address of db")
+
+	l.finish(l.start(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(true)}), api.ReleaseSucceeded)
+	l.build("db", "3", func(m *schema.Manifest) { m.Provides[0].Port += 2 })
+	l.finish(l.deploy("db"), api.ReleaseSucceeded)
 }
 
 func TestLongPushSurvivesAControllerRestartAtEachStep(t *testing.T) {
