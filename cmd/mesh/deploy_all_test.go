@@ -52,6 +52,46 @@ func TestDeployAllHoldsBackOnlyABrokenModuleAndItsConsumers(t *testing.T) {
 	m.wantNeverMixed("tools")
 }
 
+func TestDeployAllHoldsBackAModuleWhoseSecretVariableHasNoValue(t *testing.T) {
+	m := newCommitMesh(t, "shop", "tools")
+	m.change("shop", "2")
+	m.change("tools", "2")
+	m.writeApp("blog", "blog", "", `"VERSION": "2"`)
+	m.repo.Write("mesh.json", `{"schema": 1,
+		"assignments": [{"module": "builder", "node": "b"}, {"module": "blog", "node": "n1"}, {"module": "shop", "node": "n1"}, {"module": "tools", "node": "n1"}],
+		"config": [{"module": "blog", "plain": {"THEME": "2"}, "secret": ["KEY"]}, {"module": "shop", "plain": {"THEME": "2"}, "secret": ["KEY"]},
+			{"module": "tools", "plain": {"THEME": "2"}}]}`)
+	commit := m.repo.Commit("Use a key")
+	m.deploy(commit).wantExit(exitPartly).wantStdout("shop does not serve", "blog does not serve", "has no value: KEY")
+	m.wantServed("shop=1 tools=2")
+
+	m.mustRun("config set shop KEY=a", "config set blog KEY=b")
+	m.deploy(commit).wantExit(exitDone)
+	m.wantServed("blog=2 shop=2 tools=2")
+}
+
+func TestRefusedEnvFileBlocksNoRollback(t *testing.T) {
+	m := newGitMesh(t)
+	commit := func(password string) {
+		m.repo.Write("module.json", `{"name": "shop", "compose": {"files": ["compose.yaml"]}}`)
+		m.repo.Write("compose.yaml", "services: {run: {image: '"+m.host+"/app:1', environment: {KEY: '${KEY}'}}}")
+		m.repo.Write(".env", "KEY="+password+"\n")
+		m.repo.Commit("Change the key")
+	}
+	commit("one")
+	m.mustRun("repo add "+m.repo.URL(), "assign shop --node n1", "deploy shop -y")
+	commit("two")
+	m.mustRun("deploy shop -y")
+	commit("th$$ree")
+	if r := m.run("deploy", "shop", "-y"); !strings.Contains(r.stdout+r.stderr, "a $ would be dropped from KEY") {
+		t.Fatalf("deploy = %s%s, want a refusal of .env", r.stdout, r.stderr)
+	}
+	m.mustRun("rollback shop -y")
+	if got := m.container("n1", "shop").Env["KEY"]; got != "one" {
+		t.Errorf("KEY = %q, want one", got)
+	}
+}
+
 func TestDeployAllWarnsOfAnEarlierFailedRelease(t *testing.T) {
 	m := newCommitMesh(t, "shop", "tools")
 	m.failing.Store(new(func(d schema.Declaration) bool { return m.containerIn(d, "tools").Env["VERSION"] == "bad" }))

@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // maxApplies covers a mesh.json that adds an environment, then its modules' config, and then what needs their builds.
@@ -29,6 +30,8 @@ type commitApplier struct {
 	Accepted string   `json:"accepted,omitempty"` // the hash of the confirmed proposal
 	Removals []string `json:"removals,omitempty"` // those of the proposal, by kind and name
 	Applies  int      `json:"applies,omitempty"`
+	// Unset has the modules that lack the value of a variable which the file lists as "secret".
+	Unset map[string]hold `json:"unset,omitempty"`
 	// AddsSources is set once a repository or environment has changed. Its first poll is awaited until SourcesDue.
 	AddsSources bool      `json:"addsSources,omitempty"`
 	SourcesDue  time.Time `json:"sourcesDue,omitzero"`
@@ -51,6 +54,9 @@ func (a *commitApplier) compare(ctx context.Context, r commitRun) error {
 	part := parent.Part{File: (*parent.MeshFile)(file), BeforeBuilds: true}
 	plan, err := api.StatePlan.Do(ctx, parent.Operation{Part: &part}.Client(r.asRequester()), in)
 	if err != nil {
+		return err
+	}
+	if err := a.findUnset(file, plan); err != nil {
 		return err
 	}
 	if in.Prune {
@@ -78,6 +84,30 @@ func (a *commitApplier) compare(ctx context.Context, r commitRun) error {
 	plan.Missing = nil // the builds may supply them
 	r.Commit.Proposed = &plan
 	return r.ask()
+}
+
+// findUnset fills in a.Unset.
+func (a *commitApplier) findUnset(file *builds.MeshFile, plan api.StateOut) error {
+	absent := slices.DeleteFunc(slices.Clone(plan.Waiting), func(c api.StateChange) bool { return c.Kind != "config" || c.Action != api.StateAdd })
+	if len(absent) == 0 {
+		return nil
+	}
+	mesh, err := schema.ParseMesh("mesh.json", file.Document)
+	if err != nil {
+		return err
+	}
+	for _, config := range mesh.Config {
+		names := slices.DeleteFunc(config.Secret, func(name string) bool {
+			return !slices.ContainsFunc(absent, func(c api.StateChange) bool { return c.Name == config.Module+"/"+name })
+		})
+		if len(names) > 0 && !config.Previews {
+			set(&a.Unset, config.Module, hold{
+				Message: "mesh.json lists a variable that has no value: " + shortlist.Join(names, ", ", 10),
+				Remedy:  "mesh config set " + config.Module + " " + names[0] + "=VALUE, and run the command again",
+			})
+		}
+	}
+	return nil
 }
 
 // noteKept names the entries that pruning leaves alone.

@@ -50,6 +50,11 @@ func chooseBuilds(ctx context.Context, r commitRun) (err error) {
 	if r.File.Applies > 0 {
 		c.chooseOthers(r.File.AddsSources)
 	}
+	for module, h := range r.File.Unset {
+		if _, isHeld := c.builds.Held[module]; !isHeld {
+			set(&c.builds.Held, module, h)
+		}
+	}
 	c.holdConsumers()
 	c.builds.Round++
 	return nil
