@@ -8,8 +8,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -116,6 +119,26 @@ func TestConfigRefusesVariablesThatAComposeFileDoesNotUse(t *testing.T) {
 	m.run("config", "ls", "stack").wantStdout("no container gets it")
 	m.run("config", "set", "stack", "INNER=2").wantExit(exitFailed)
 	m.run("config", "import", "stack", writeTempFile(t, "INNER=1\nARGUMENT=2")).wantExit(exitDone)
+}
+
+func TestConfigRefusesAVariableThatAlsoDecidesTheBuild(t *testing.T) {
+	t.Parallel()
+	m := newShopMesh(t)
+	build := func(version string, variables ...string) {
+		result := builtResult("stack", version, func(m *schema.Manifest) {
+			m.Compose = &schema.BuiltCompose{EnvFiles: map[string][]string{m.Resources[0].ID: {""}}}
+			m.BuildVariables = []string{}
+		})
+		result.Variables = variables
+		m.Hold(result)
+		m.Transact(func(tx pgx.Tx) error { return inventory.RecordImageFacts(t.Context(), tx, result) })
+	}
+	build("1")
+	m.run("config", "set", "stack", "TAG=1").wantExit(exitDone)
+	build("2", "TAG", "DB_PASSWORD", "VITE_URL")
+	m.run("config", "set", "stack", "TAG=2").wantExit(exitFailed).wantStderr("TAG also decides what is built", "mesh launch --plain TAG=VALUE")
+	m.run("config", "get", "stack", "TAG").wantStdout("1")
+	m.run("config", "set", "stack", "TAG=1", "DB_PASSWORD=rotated-8f3k", "VITE_URL=/api").wantExit(exitDone)
 }
 
 func TestArgumentsAndStandardInputReachTheDeclarationLiterally(t *testing.T) {

@@ -94,7 +94,7 @@ func TestLongImageWithDataMovesOnlyOnRequest(t *testing.T) {
 	f.deploy().wantExit(exitDone).wantStdout("image web: " + f.host + "/web:1 (").wantStderr("mesh deploy shop --update-images")
 	f.shell("web", "cat /patch-level", "two")
 	f.run("behind", "--exit-code").wantExit(exitDone).wantStdout("newer image of " + f.host + "/db:latest")
-	f.run("config", "set", "shop", "TAG=2", "--deploy", "-y").wantExit(exitDone).wantStdout("TAG also decides what is built")
+	f.run("config", "set", "shop", "TAG=2", "--deploy", "-y").wantExit(exitFailed).wantStderr("TAG also decides what is built")
 
 	for _, status := range []int32{http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusNotFound} {
 		f.failWith.Store(status)

@@ -150,6 +150,9 @@ func (s *Secrets) changeConfig(ctx context.Context, c *extension.MethodContext, 
 	if err := s.refuseIneffectiveVariables(ctx, c, mesh.Manifests[in.Module].Document, config, in); err != nil {
 		return out, err
 	}
+	if err := s.refuseBuiltVariables(ctx, c, mesh, config, in); err != nil {
+		return out, err
+	}
 	changed, err := s.editConfig(config, in, c.Caller.Name, c.Clock.Now().UTC())
 	if err == nil && changed {
 		err = storeConfig(ctx, c.Tx, compose.ConfigOwner(in.ConfigRef), config)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/project/buildrules"
+	"github.com/mesh-control/mesh/internal/project/composefile"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -68,6 +69,34 @@ func (s *Secrets) refuseIneffectiveVariables(ctx context.Context, c *extension.M
 		return shadowedError(in.Module, newest, shadowed)
 	case len(unused) > 0:
 		return unusedError(in.Module, unused)
+	}
+	return nil
+}
+
+// refuseBuiltVariables fails if a change would reach only the environment, although the Compose file also uses the variable for an
+// image, a port or the like. A credential can always be changed, because its value does not belong in module.json.
+func (s *Secrets) refuseBuiltVariables(ctx context.Context, c *extension.MethodContext, mesh compose.Mesh, config storedConfig, in api.ConfigChangeIn) error {
+	newest := mesh.Manifests[in.Module]
+	if newest.Document.Compose == nil || c.Parent.Config.AllowUnused || in.Previews {
+		return nil
+	}
+	built, err := inventory.BuildVariables(ctx, c.Tx, in.Module, newest.Digest)
+	if err != nil {
+		return err
+	}
+	for _, name := range built {
+		value, isSet := in.Set[name]
+		if !isSet || isBuildVariable(newest.Document, name) || composefile.IsCredential(name, value) {
+			continue
+		}
+		if old, err := s.openVariable(in.Module, name, config[name]); err == nil && old == value {
+			continue
+		}
+		return &api.Error{
+			Code:    api.CodeConflict,
+			Message: fmt.Sprintf("nothing was stored: %s also decides what is built, and the config changes no image, port or build argument", name),
+			Remedy:  fmt.Sprintf("to change both, run in the project's directory: mesh launch --plain %s=VALUE", name),
+		}
 	}
 	return nil
 }
