@@ -167,6 +167,10 @@ func (m Mesh) chooseDatabase(a Assignment, b Binding) (Access, *api.Blocked) {
 		return block(SharingUnsupported,
 			fmt.Sprintf("%s does not accept shared grants, so it cannot give access to the database of %s", b.providerName(), owner),
 			upgradeCommands(b.Module, b.Node))
+	case !accepts && b.Module == "postgres" && len(all) > 0 && !slices.ContainsFunc(all, func(d Database) bool { return d.Name == perNode }):
+		return block(SharingUnsupported,
+			fmt.Sprintf("%s is outdated, and would give the replica on %s a separate, EMPTY database", b.providerName(), a.Node),
+			upgradeCommands(b.Module, b.Node))
 	case !accepts:
 		return Access{Owner: owner, Database: perNode}, nil
 	case len(all) == 0:

@@ -165,6 +165,10 @@ func upgradedMesh(t *testing.T, nodes ...string) *mesh {
 	m := newMesh(t)
 	m.buildProvider(false)
 	m.assign("web", nodes...)
+	for _, node := range nodes { // the first release gave each replica its own
+		database := compose.Database{Module: "web", Provision: "postgresql", Provider: "postgres", Node: "n1", Name: "web_" + node}
+		m.inTx(func(tx pgx.Tx) error { return inventory.RecordDatabase(t.Context(), tx, database) })
+	}
 	m.deployAll()
 	m.exec(`TRUNCATE mesh.logins, mesh.pushed_logins, mesh.databases`)
 	for _, node := range nodes {
@@ -174,6 +178,19 @@ func upgradedMesh(t *testing.T, nodes ...string) *mesh {
 	}
 	m.buildProvider(true)
 	return m
+}
+
+func TestOutdatedPostgresGivesNoReplicaASeparateDatabase(t *testing.T) {
+	m := newMesh(t)
+	m.buildProvider(false)
+	m.assign("web", "n1")
+	m.deployAll()
+	m.assign("web", "n2")
+	m.wantLogin("web", "n1", "web_n1@10.0.0.1/web_n1")
+	m.wantLogin("web", "n2", compose.SharingUnsupported)
+
+	m.buildProvider(true)
+	m.wantLogin("web", "n2", "web_n2_1@10.0.0.1/web_n1")
 }
 
 func TestNewReplicaJoinsThePerNodeDatabase(t *testing.T) {
