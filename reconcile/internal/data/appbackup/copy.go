@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -33,8 +34,14 @@ func PlanCopy(ctx context.Context, tx pgx.Tx, in api.TunnelCopyIn) (data api.Bac
 		return data, grant, err
 	}
 	manifest := p.Deployed[in.Module][node]
-	if grant, err = locateCopy(in, manifest, p.MountedFiles(in.Module, node, manifest)); err != nil {
+	mounted := p.MountedFiles(in.Module, node, manifest)
+	if grant, err = locateCopy(in, manifest, mounted); err != nil {
 		return data, grant, err
+	}
+	if nested := findNestedData(grant, manifest, mounted); nested != "" && !in.Upload {
+		if err := checkNotStopped(ctx, tx, in, nested); err != nil {
+			return data, grant, err
+		}
 	}
 	if in.Upload { // refuses data that is incomplete or superseded
 		if _, err := p.dataToSave(in.Module); err != nil {
@@ -47,6 +54,37 @@ func PlanCopy(ctx context.Context, tx pgx.Tx, in api.TunnelCopyIn) (data api.Bac
 		grant.Copy.Source, err = resolvePath(ctx, tx, in.Module, node, grant.Copy.Source)
 	}
 	return data, grant, err
+}
+
+// findNestedData returns a path below the copied one at which the container mounts other data, or "".
+func findNestedData(grant command.TunnelGrant, manifest schema.Manifest, data []api.BackupPart) string {
+	for _, r := range manifest.Resources {
+		if r.ID != copies.Original(path.Base(grant.Resource)) {
+			continue
+		}
+		mounts := mountsOf(r, data)
+		for _, target := range slices.Sorted(maps.Keys(mounts)) {
+			if name, below := relativeTo(grant.Copy.Path, target); below && name != "." && mounts[target].within != "" {
+				return target
+			}
+		}
+	}
+	return ""
+}
+
+// checkNotStopped refuses a download that would lack the nested data, which only a running container has in place.
+func checkNotStopped(ctx context.Context, tx pgx.Tx, in api.TunnelCopyIn, nested string) error {
+	stopped, err := inventory.Stopped(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(stopped, in.Module) {
+		return nil
+	}
+	return &api.Error{
+		Code: api.CodeBlocked, Message: fmt.Sprintf("%s is stopped, so a copy of %s would lack %s, which is another mount", in.Module, in.Path, nested),
+		Remedy: "first run mesh start " + in.Module + ", or copy paths that have no other mount below them",
+	}
 }
 
 func (p *planner) chooseReplica(t api.Target) (string, error) {

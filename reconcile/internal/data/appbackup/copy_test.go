@@ -1,9 +1,12 @@
 package appbackup
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -33,5 +36,28 @@ func TestUploadGoesOnlyWhereDataLasts(t *testing.T) {
 		if !strings.Contains(got, want) {
 			t.Errorf("upload to %s: got %q, want %q", destination, got, want)
 		}
+	}
+}
+
+func TestDownloadFromAStoppedModuleLacksNoNestedData(t *testing.T) {
+	m := newEmptyMesh(t)
+	m.record(application("shop", "1", func(manifest *schema.Manifest) {
+		manifest.Resources[0].Mounts = []schema.Mount{{Volume: "files", Target: "/data"}, {Volume: "photos", Target: "/data/photos"}}
+		manifest.Resources[0].Tmpfs = []string{"/data/photos/tmp"}
+	}))
+	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
+	download := func(path string) (err error) {
+		m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+			_, _, err = PlanCopy(ctx, tx, api.TunnelCopyIn{Module: "shop", Path: path})
+			return nil
+		})
+		return err
+	}
+	m.check(download("/data"))
+
+	m.release(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(true)})
+	m.check(download("/data/photos"))
+	if err, want := download("/data"), "would lack /data/photos"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("error = %v, want %q", err, want)
 	}
 }

@@ -344,7 +344,7 @@ func (h *host) report() {
 		Agent: schema.Agent{Schema: 1, Platform: "linux/amd64", Clock: h.Now()}, Inventory: map[string]json.RawMessage{},
 		Capabilities: []string{
 			schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, command.CapabilityBackups, command.CapabilityKeepNew,
-			command.CapabilityDatabaseTools,
+			command.CapabilityDatabaseTools, command.CapabilityCopy,
 		},
 	}
 	if !h.old {
