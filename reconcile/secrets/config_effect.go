@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/project/buildrules"
-	"github.com/mesh-control/mesh/internal/project/composefile"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -86,7 +85,7 @@ func (s *Secrets) refuseBuiltVariables(ctx context.Context, c *extension.MethodC
 	}
 	for _, name := range built {
 		value, isSet := in.Set[name]
-		if !isSet || isBuildVariable(newest.Document, name) || composefile.IsCredential(name, value) {
+		if !isSet || isBuildVariable(newest.Document, name) || buildrules.IsPasswordVariable(name) {
 			continue
 		}
 		if old, err := s.openVariable(in.Module, name, config[name]); err == nil && old == value {

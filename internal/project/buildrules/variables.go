@@ -10,6 +10,12 @@ var publicVariable = regexp.MustCompile(`^(VITE|NEXT_PUBLIC|NUXT_PUBLIC|PUBLIC|R
 // IsPublicVariable reports whether a name has a prefix by which frameworks mark the values that they send to browsers.
 func IsPublicVariable(name string) bool { return publicVariable.MatchString(name) }
 
+// passwordVariable is narrow, because it causes warnings about values that the user has already committed.
+var passwordVariable = regexp.MustCompile(`(?i)(passw(or)?d|passphrase|_pass|_pwd?|_salt|secret|token|(api|private|secret|access|app|encryption)_?key(_base)?)$`)
+
+// IsPasswordVariable reports whether a name is that of a password or key.
+func IsPasswordVariable(name string) bool { return passwordVariable.MatchString(name) }
+
 // DescribeMissingArg explains that a Dockerfile's ARG does not get the config's variable of the same name.
 func DescribeMissingArg(name string) string {
 	if IsPublicVariable(name) {

@@ -7,12 +7,12 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 )
 
 // Patterns for the names of variables.
 var (
-	// passwordName is narrow, because it causes warnings about values that the user has already committed.
-	passwordName = regexp.MustCompile(`(?i)(passw(or)?d|passphrase|_pass|_pwd?|_salt|secret|token|(api|private|secret|access|app|encryption)_?key(_base)?)$`)
 	// sensitiveName is wide, because it only stops a value from counting as public.
 	sensitiveName = regexp.MustCompile(`(?i)pass|secret|token|cred|private|webhook|licen[cs]e|(pwd?|keys?|auth|salt|dsn|seed|hash)\d*(_|$)|(^|_)(pin|otp|code)(_|$)`)
 	settingName   = regexp.MustCompile(`(?i)(^|_)(tag|version|image|registry|port|host|hostname|domain|user|username|name|db|database|` +
@@ -31,12 +31,12 @@ var (
 )
 
 func variableLooksSecret(name, value string) bool {
-	return (value != "" && passwordName.MatchString(name)) || urlPassword.MatchString(value)
+	return (value != "" && buildrules.IsPasswordVariable(name)) || urlPassword.MatchString(value)
 }
 
 // IsCredential reports whether a variable has the name of a password or key, and a value that is more than a switch.
 func IsCredential(name, value string) bool {
-	return passwordName.MatchString(name) && value != "" && value != "null" && !boolean.MatchString(value)
+	return buildrules.IsPasswordVariable(name) && value != "" && value != "null" && !boolean.MatchString(value)
 }
 
 // isClearlyPublic reports whether an uncommitted value may be written to module.json. structural means that the

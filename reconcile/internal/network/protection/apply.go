@@ -3,8 +3,6 @@ package protection
 import (
 	"net/netip"
 	"slices"
-
-	"github.com/mesh-control/mesh/internal/network/ingress/access"
 )
 
 // rule is an entry as it applies to one route.
@@ -32,7 +30,10 @@ func (r rule) narrows(other rule) bool {
 
 func parseRanges(list []string) (ranges []netip.Prefix) {
 	for _, text := range list {
-		parsed, _ := access.ParseRange(text) // an invalid range contains nothing, and is within nothing
+		parsed, _ := netip.ParsePrefix(text) // an invalid range contains nothing, and is within nothing
+		if address, err := netip.ParseAddr(text); err == nil {
+			parsed = netip.PrefixFrom(address, address.BitLen())
+		}
 		ranges = append(ranges, parsed)
 	}
 	return ranges
