@@ -36,6 +36,7 @@ func (i Inspector) Inspect(ctx context.Context, in inspection.Request) (result i
 	}
 	defer os.RemoveAll(work)
 	o := project.Options{LaunchOptions: in.LaunchOptions, Rules: Rules{}, Toolchains: i.Toolchains, Dir: filepath.Join(work, copyDirectory)}
+	o.Protected = in.Protected
 	o.AllowBuildArg = func(name string) bool {
 		result.BuildArgs = append(result.BuildArgs, name)
 		return false

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/internal/project"
 	"github.com/mesh-control/mesh/internal/project/scaffold"
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -77,7 +78,8 @@ func describePlan(t *testing.T, dir, options string) string {
 	t.Helper()
 	var o struct {
 		schema.LaunchOptions
-		Dir string
+		Dir       string
+		Protected []inspection.ProtectedPages
 	}
 	if options != "" {
 		if err := json.Unmarshal([]byte(options), &o); err != nil {
@@ -85,7 +87,7 @@ func describePlan(t *testing.T, dir, options string) string {
 		}
 	}
 	dir = filepath.Join(dir, o.Dir)
-	p, err := project.ProposeDirectory(t.Context(), project.Options{LaunchOptions: o.LaunchOptions, Rules: inspect.Rules{}, Dir: dir}, "shop")
+	p, err := project.ProposeDirectory(t.Context(), project.Options{LaunchOptions: o.LaunchOptions, Rules: inspect.Rules{}, Dir: dir, Protected: o.Protected}, "shop")
 	if refusal, ok := errors.AsType[*schema.LaunchError](err); ok {
 		return fmt.Sprint("refused: ", err, refusal.Hints)
 	} else if err != nil {

@@ -40,7 +40,7 @@ func completeCompose(ctx context.Context, p *proposal, o Options) error {
 	if err != nil {
 		return err
 	}
-	hints := composefile.Hints{GuessRoutes: p.Files != nil, Port: o.Port, Host: o.Host, Variables: o.Variables}
+	hints := composefile.Hints{GuessRoutes: p.Files != nil, Port: o.Port, Host: o.Host, Variables: o.Variables, Protected: o.Protected}
 	var expansion *composefile.Expansion
 	err = p.edit(func(module *schema.Module) error {
 		p.addComposeDatabases(module, o)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -15,7 +16,8 @@ type Options struct {
 	Rules        Rules
 	Toolchains   Toolchains // nil without a mesh
 	Dir          string
-	ComposeFiles []string // relative to Dir; empty if the operator named none
+	ComposeFiles []string                    // relative to Dir; empty if the operator named none
+	Protected    []inspection.ProtectedPages // the protections that the mesh stores
 	// AllowBuildArg reports whether one of Variables may be written to module.json, as a build argument. nil allows none.
 	AllowBuildArg func(name string) bool
 

@@ -146,11 +146,14 @@ func (p *proposal) refuseExampleSecrets(ctx context.Context, o Options) error {
 			published = append(published, name)
 		}
 	}
-	if published != nil {
-		return invalidOption(schema.OptionVariables, "not secret, because the committed example has the same value: %s; "+
-			"write your own to the env file, or delete the line", listVariables(published))
+	if published == nil {
+		return nil
 	}
-	return nil
+	remedy := "write your own to the env file"
+	if p.Module.Compose == nil { // Compose would replace a deleted variable with an empty value or a committed default
+		remedy += ", or delete the line"
+	}
+	return invalidOption(schema.OptionVariables, "not secret, because the committed example has the same value: %s; %s", listVariables(published), remedy)
 }
 
 // overridesProductionValue reports whether a variable of the config would replace one that module.json or the image sets for

@@ -31,18 +31,57 @@ func ExpectedURL(ctx context.Context, client api.Caller, module *schema.Module) 
 	if route == nil {
 		return ""
 	}
-	return "https://" + cmp.Or(route.Host, defaultHost(ctx, client, module.Name)) + route.Path
+	return "https://" + cmp.Or(route.Host, defaultHost(listDomains(ctx, client), module.Name, "")) + route.Path
 }
 
-func defaultHost(ctx context.Context, client api.Caller, module string) string {
-	var domains api.Domains
+// ExpectedURLs returns an address for each host name that a module is going to serve, starting with [ExpectedURL].
+func ExpectedURLs(ctx context.Context, client api.Caller, module *schema.Module) (urls []string) {
+	if !schema.HasRoutes(module.Resources) {
+		return nil
+	}
+	add := func(url string) {
+		host, _, _ := strings.Cut(strings.TrimPrefix(url, "https://"), "/")
+		isListed := func(other string) bool { return strings.HasPrefix(other+"/", "https://"+host+"/") }
+		if url != "" && !slices.ContainsFunc(urls, isListed) {
+			urls = append(urls, url)
+		}
+	}
+	add(ExpectedURL(ctx, client, module))
+	domains := listDomains(ctx, client)
+	var first string // the container that gets the module's own name
+	for _, r := range module.Resources {
+		for _, route := range r.Routes {
+			if route.Host == "" {
+				first = cmp.Or(first, r.ID)
+				route.Host = defaultHost(domains, module.Name, r.ID)
+				if r.ID == first {
+					route.Host = defaultHost(domains, module.Name, "")
+				}
+			}
+			add("https://" + route.Host + route.Path)
+		}
+	}
+	for _, added := range domains.Domains {
+		if added.Module == module.Name && !added.Default {
+			add("https://" + added.Host)
+		}
+	}
+	return urls
+}
+
+func listDomains(ctx context.Context, client api.Caller) (domains api.Domains) {
 	if client != nil {
 		domains, _ = api.DomainList.Do(ctx, client, api.None{}) // the real address is shown at the end
 	}
-	if i := slices.IndexFunc(domains.Domains, func(d api.Domain) bool { return d.Module == module && d.Default && d.Container == "" }); i >= 0 {
+	return domains
+}
+
+// defaultHost predicts the name of a container's routes without a host. container is empty for the first that has such a route.
+func defaultHost(domains api.Domains, module, container string) string {
+	if i := slices.IndexFunc(domains.Domains, func(d api.Domain) bool { return d.Module == module && d.Default && d.Container == container }); i >= 0 {
 		return domains.Domains[i].Host
 	}
-	return module + "." + cmp.Or(domains.Default, "localhost")
+	return strings.TrimPrefix(container+"-"+module, "-") + "." + cmp.Or(domains.Default, "localhost")
 }
 
 // Probe requests a deployed module's page through an ingress.
@@ -74,7 +113,7 @@ func NewProbe(ctx context.Context, caller api.Caller, module, expectedURL string
 		return nil, nil
 	}
 	if expectedURL == "" {
-		expectedURL = "https://" + defaultHost(ctx, caller, module)
+		expectedURL = "https://" + defaultHost(listDomains(ctx, caller), module, "")
 	}
 	route := routes[max(0, slices.IndexFunc(routes, func(r api.Route) bool { return strings.TrimSuffix("https://"+r.Host+r.Path, "/") == expectedURL }))]
 	ca, err := api.CertificateCA.Do(ctx, caller, api.None{})

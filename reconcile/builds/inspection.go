@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/internal/git/giturl"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -73,6 +74,7 @@ func (b *Builds) inspectProject(ctx context.Context, c *extension.MethodContext,
 	request := inspection.Request{
 		LaunchOptions: in.Options, Image: inspection.TaggedImage(in.Image), Compose: in.Compose, Toolchain: in.Toolchain,
 		Repository: in.Repository, Ref: in.Ref, Credential: in.Credential, BuildLimits: in.BuildLimits,
+		Protected: apiclient.ProtectedPages(ctx, asCaller(c), in.Options),
 	}
 	var err error
 	if in.Repository != "" {

@@ -23,7 +23,7 @@ type Resolver interface {
 // Describe says whether a host name leads to one of the ingresses' addresses, as this machine resolves it.
 func Describe(ctx context.Context, resolver Resolver, host string, ingresses []string) string {
 	if strings.HasSuffix(host, ".localhost") {
-		return "works only on the node itself"
+		return "resolves only on the node, but anyone who reaches the ingress can request it"
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

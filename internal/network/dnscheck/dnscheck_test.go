@@ -30,3 +30,10 @@ func TestDescribeNamesAFurtherRecord(t *testing.T) {
 		t.Errorf("description = %q, want it to start with %q", got, want)
 	}
 }
+
+func TestDescribeDoesNotCallALocalhostNamePrivate(t *testing.T) {
+	got := Describe(t.Context(), fixedResolver{}, "shop.localhost", nil)
+	if want := "resolves only on the node, but anyone who reaches the ingress can request it"; got != want {
+		t.Errorf("description = %q, want %q", got, want)
+	}
+}

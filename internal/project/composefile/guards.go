@@ -8,6 +8,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -35,6 +36,12 @@ func (g *guard) add(middleware traefikMiddleware) {
 	case "basicauth", "digestauth":
 		g.password = true
 	}
+}
+
+// isCoveredBy reports whether a protection applies to all of the guarded pages.
+func (g guard) isCoveredBy(p inspection.ProtectedPages) bool {
+	coversHost := p.Host == "" || p.Host == g.pages.Host
+	return coversHost && strings.HasPrefix(g.pages.Prefix()+"/", strings.TrimSuffix(p.Path, "/")+"/")
 }
 
 // protectCommand returns the command that gives a module the same protection, or a password if the requirements are unknown.

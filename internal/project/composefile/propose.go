@@ -5,11 +5,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -19,6 +21,8 @@ type Hints struct {
 	Port        int               // the web port, in a container or on the laptop; 0 to detect it
 	Host        string            // of the primary route; empty for the default name
 	Variables   map[string]string // uncommitted values, of which only tags, ports, paths, profiles and plain settings may be copied
+	// Protected lists the stored protections. Port and Host route a guarded service only if these cover its guarded pages.
+	Protected []inspection.ProtectedPages
 }
 
 // Propose is like [Expand], but first applies the hints to module.Compose. It changes no variable that has a value there.
@@ -68,6 +72,7 @@ func withEmptyVariables(err error, variables []Variable) error {
 func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 	var written []string
 	var orphaned []schema.Route
+	before := maps.Clone(c.routes)
 	if hints.Port != 0 {
 		orphaned = c.takeOrphanedRoutes(compose)
 	}
@@ -115,6 +120,9 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 		c.routes[primary], written = routes, append(written, primary)
 	}
 	for _, service := range written {
+		if c.isGuarded(service) && !reflect.DeepEqual(c.routes[service], before[service]) {
+			c.requireProtection(service, before[service], hints.Protected)
+		}
 		compose.Routes[service] = c.routes[service]
 	}
 	isChosen := hints.GuessRoutes || primary != c.choosePrimary()

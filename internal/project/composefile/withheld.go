@@ -8,6 +8,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -139,6 +140,25 @@ func (c *converter) withholdGuardedRoutes() {
 			withheld.routes = c.routes[service]
 			delete(c.routes, service)
 		}
+	}
+}
+
+// requireProtection refuses new routes for a guarded service, unless a stored protection covers the pages of each guard.
+func (c *converter) requireProtection(service string, oldRoutes []schema.Route, stored []inspection.ProtectedPages) {
+	var source string
+	var commands []string
+	for _, g := range c.withheld[service].guards {
+		if slices.ContainsFunc(stored, func(p inspection.ProtectedPages) bool { return p.Module == c.Name && g.isCoveredBy(p) }) {
+			continue
+		}
+		if len(oldRoutes) > 0 && !slices.ContainsFunc(oldRoutes, func(r schema.Route) bool { return r.Host == g.pages.Host }) {
+			g.pages.Host = "" // mesh route protect refuses a host name that has been replaced
+		}
+		source = cmp.Or(source, g.source)
+		commands = appendUnique(commands, g.protectCommand(c.Name))
+	}
+	if commands != nil {
+		c.addError("services."+service, "a route would open the pages that %s restricts; first run: %s", source, strings.Join(commands, " && "))
 	}
 }
 

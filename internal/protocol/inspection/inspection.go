@@ -30,6 +30,15 @@ type Request struct {
 
 	// Stored holds the files that an earlier launch generated for the same source, by name.
 	Stored map[string]string `json:"stored,omitempty"`
+	// Protected lists the stored protections, if the options can add a route.
+	Protected []ProtectedPages `json:"protected,omitempty"`
+}
+
+// ProtectedPages identifies the pages for which the mesh stores a password, a list of addresses or a sign-in.
+type ProtectedPages struct {
+	Module string `json:"module"`
+	Host   string `json:"host,omitempty"` // empty for all
+	Path   string `json:"path,omitempty"` // includes the paths below it
 }
 
 // Result is the outcome of a [Request]. One of Proposal, Refusal and Toolchain is set.

@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/internal/project/composefile"
 	"github.com/mesh-control/mesh/internal/project/scaffold"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
 func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
@@ -52,7 +53,7 @@ func (c *Client) planDirectory(ctx context.Context, o Options) (*Plan, error) {
 	}
 	p, err := project.ProposeDirectory(ctx, project.Options{
 		LaunchOptions: o.LaunchOptions, Rules: inspect.Rules{Files: selected}, Dir: dir, ComposeFiles: composeFiles, AllowBuildArg: o.AllowBuildArg,
-		Toolchains: meshToolchains{c.API},
+		Toolchains: meshToolchains{c.API}, Protected: apiclient.ProtectedPages(ctx, c.API, o.LaunchOptions),
 	}, cmp.Or(scaffold.UnversionedName(dir), filepath.Base(origin)))
 	if err != nil {
 		return nil, err

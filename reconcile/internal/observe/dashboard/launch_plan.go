@@ -29,16 +29,6 @@ func (c launchCaller) Post(ctx context.Context, path string, body []byte) ([]byt
 	return out, err
 }
 
-// otherRoutedContainers returns the containers with a route, except the one that the plan's address leads to.
-func otherRoutedContainers(module *schema.Module) (ids []string) {
-	for _, resource := range module.Resources {
-		if slices.ContainsFunc(resource.Routes, func(route schema.Route) bool { return route.Port != 0 }) {
-			ids = append(ids, resource.ID)
-		}
-	}
-	return ids[min(1, len(ids)):]
-}
-
 // planLaunch shows what `mesh launch` finds. The action's permission covers reading the source: the same operator could have the
 // catalogue fetch any URL.
 func (r *request) planLaunch(o api.InspectIn, fields launchFields) (*plan, error) {
@@ -54,8 +44,8 @@ func (r *request) planLaunch(o api.InspectIn, fields launchFields) (*plan, error
 	if address != "" {
 		p.Facts = append(p.Facts, fact{"Address", address})
 	}
-	if others := otherRoutedContainers(found.Module); len(others) > 0 {
-		p.Facts = append(p.Facts, fact{"Also public", strings.Join(others, ", ") + ", each under a name of its own"})
+	if all := apiclient.ExpectedURLs(r.ctx, launchCaller{r}, found.Module); len(all) > 1 {
+		p.Facts = append(p.Facts, fact{"Also public", strings.Join(all[1:], ", ")})
 	}
 	p.Decisions, p.Notes = found.Decisions, found.OtherNotes()
 	p.basis = []any{p.Facts, found.Exists, found.Replaces, found.grants}

@@ -193,7 +193,7 @@ func (r *request) requestAnswer() (answer, error) {
 func accessNotes(route api.Route) []string {
 	notes := []string{"It has answered through the ingress. The DNS record of " + route.Host + " must point there."}
 	if strings.HasSuffix(route.Host, ".localhost") {
-		notes = []string{"This name works only on the node itself. A default domain gives modules public names."}
+		notes = []string{"This name resolves only on the node, but anyone who reaches the ingress can request it. A default domain gives modules DNS names."}
 	}
 	if route.Protected {
 		notes = append(notes, "The route has a password, so only the ingress has answered.")

@@ -37,6 +37,7 @@ type launchOutput struct {
 	Module     string         `json:"module"`
 	Source     string         `json:"source"`
 	URL        string         `json:"url,omitempty"`     // empty for a module without a route
+	URLs       []string       `json:"urls,omitempty"`    // one for each host name that the plan makes public
 	Live       bool           `json:"live"`              // URL has answered
 	Config     []string       `json:"config"`            // the names of the variables that are stored
 	Missing    []string       `json:"missing,omitempty"` // the required variables that have no value
@@ -114,7 +115,7 @@ func launchModule(ctx context.Context, a *cli.App, client *apiclient.Client, o l
 	}
 	name := plan.Module.Name
 	out := launchOutput{
-		Missing: plan.Missing, Grants: plan.Grants, Decisions: plan.Decisions,
+		Missing: plan.Missing, Grants: plan.Grants, Decisions: plan.Decisions, URLs: apiclient.ExpectedURLs(ctx, launcher.API, plan.Module),
 		Module: name, Source: plan.Source.String(), URL: apiclient.ExpectedURL(ctx, launcher.API, plan.Module), Definition: plan.Module,
 		Config: append([]string{}, slices.Sorted(maps.Keys(plan.Config))...), Notes: append([]string{}, plan.Notes...),
 	}
@@ -122,7 +123,7 @@ func launchModule(ctx context.Context, a *cli.App, client *apiclient.Client, o l
 		plan.Folded = nil
 	}
 	printLaunchPlan(a.WithProgressOutput(), plan)
-	action := strings.TrimSuffix("launch "+name+" as "+out.URL, " as ") + o.describePlacement()
+	action := strings.TrimSuffix("launch "+name+" as "+strings.Join(out.URLs, ", "), " as ") + o.describePlacement()
 	if o.dryRun {
 		return a.PrintResult(out, func() { fmt.Fprintln(a.Stdout, "would "+action) })
 	}

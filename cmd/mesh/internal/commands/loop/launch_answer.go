@@ -69,7 +69,7 @@ func explainAccess(ctx context.Context, a *cli.App, route api.Route, ingresses [
 		addresses = append(addresses, address)
 	}
 	if dns := dnscheck.Describe(ctx, net.DefaultResolver, route.Host, addresses); strings.HasSuffix(route.Host, ".localhost") {
-		fmt.Fprintf(a.Stderr, "note: %s %s; mesh domain default DOMAIN gives modules public names\n", route.Host, dns)
+		fmt.Fprintf(a.Stderr, "note: %s %s; mesh domain default DOMAIN gives modules DNS names\n", route.Host, dns)
 	} else {
 		fmt.Fprintf(a.Stderr, "note: %s %s\n", route.Host, dns)
 	}
