@@ -152,6 +152,7 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 	}
 	var found []api.WrittenPath
 	var warnings []string
+	var failure string
 	for _, node := range sortedKeys(r.Scans.Commands) {
 		scan, err := r.scanner.read(ctx, r.tx, r.Scans.Commands[node], r.By)
 		if err != nil {
@@ -169,10 +170,9 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 		}
 		// A silent node, or one whose owner has turned scans off, must not stop every deploy. Its host carries the data over.
 		hasTried := scan.State == command.StateSucceeded || (scan.State == command.StateFailed && scan.Reason != command.Refused)
-		if result.Failure != "" && hasTried && r.stopsForData() {
-			r.skipRemaining(fmt.Sprintf("nothing was changed, because %s could not list the files outside volumes: %s; "+
-				"try again, or first run mesh stop %s, which saves them in a restore point", node, result.Failure, r.Module))
-			return false, nil
+		if result.Failure != "" && hasTried {
+			failure = fmt.Sprintf("nothing was changed, because %s could not list the files outside volumes: %s; "+
+				"try again, or first run mesh stop %s, which saves them in a restore point", node, result.Failure, r.Module)
 		}
 		paths := onNode(node, result.Paths)
 		if result.Failure != "" {
@@ -187,10 +187,18 @@ func (r *runner) awaitScans(ctx context.Context) (waiting bool, _ error) {
 	}
 	r.Scans.Done = true
 	r.Warnings = append(r.Warnings, warnings...)
-	if len(found) == 0 || !r.stopsForData() {
+	if !r.stopsForData() {
 		return false, nil
 	}
-	return false, r.stopForData(ctx, found)
+	if len(found) > 0 {
+		if err := r.stopForData(ctx, found); err != nil {
+			return false, err
+		}
+	}
+	if failure != "" && r.Failure == "" { // reported data has a better remedy
+		r.skipRemaining(failure)
+	}
+	return false, nil
 }
 
 func onNode(node string, paths []written.Path) (found []api.WrittenPath) {
