@@ -132,7 +132,7 @@ WHERE (module, name, origin) = ($1, $2, $3) ORDER BY version DESC LIMIT 1`,
 }
 
 func (s *Secrets) handoverKey() (*ecdh.PrivateKey, error) {
-	seed, err := hkdf.Key(sha256.New, s.config.Key, nil, "mesh secret handover", 32)
+	seed, err := hkdf.Key(sha256.New, s.config.Key, nil, "mesh-secret-handover/1", 32)
 	if err != nil {
 		return nil, fmt.Errorf("derive the key for secrets from nodes: %w", err)
 	}

@@ -68,8 +68,8 @@ func TestEnvFileKeepsLiteralsAndExpandsItsOwnNames(t *testing.T) {
 		"several lines":      {"'a\n$b'", "a\n$b"},
 	} {
 		text := "# costs $$\nAPP_NAME=\"My Shop\"\nEMPTY=\nPASSWORD='pa$$w$ord'\nKEY=" + c.value
-		for form, text := range map[string]string{"": text, " with a BOM and CRLF": "\ufeff" + strings.ReplaceAll(text+"\n", "\n", "\r\n")} {
-			t.Run(name+form, func(t *testing.T) {
+		for form, text := range map[string]string{"clean": text, "with a BOM and CRLF": "\ufeff" + strings.ReplaceAll(text+"\n", "\n", "\r\n")} {
+			t.Run(name+", "+form, func(t *testing.T) {
 				got, err := ParseEnvFile(".env", []byte(text))
 				must(t, err)
 				if got["KEY"] != c.want {

@@ -52,7 +52,7 @@ func (m Mirror) enforceIPTables(ctx context.Context, f iptablesFamily, g firewal
 		return nil //nolint:nilerr // without the program, the IP version or root there are no rules to copy
 	}
 	input := parseTable(filter)
-	chains, rules := f.copyInput(input, g, string(m))
+	_, rules := f.copyInput(input, g, string(m))
 	entry := m.name(strings.Join(rules, "\n"))
 	mangle, err := run(ctx, "", f.program, "-t", "mangle", "-S")
 	if err != nil && len(rules) > 0 {
@@ -64,7 +64,7 @@ func (m Mirror) enforceIPTables(ctx context.Context, f iptablesFamily, g firewal
 	}
 	commands := m.removal(current)
 	if len(rules) > 0 {
-		chains, rules = f.copyInput(input, g, entry)
+		chains, rules := f.copyInput(input, g, entry)
 		for _, chain := range chains {
 			commands = append(commands, "-N "+chain)
 		}

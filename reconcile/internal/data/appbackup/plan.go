@@ -64,7 +64,8 @@ func (p *planner) planBackup(r *run) error {
 	if module == api.MeshBackups {
 		steps = slices.Insert(steps, 1, p.recoverySteps(parts[0].Node)...)
 	}
-	r.Plan = append(steps, expire)
+	steps = append(steps, expire)
+	r.Plan = steps
 	return nil
 }
 

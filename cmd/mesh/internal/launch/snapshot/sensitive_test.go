@@ -55,7 +55,7 @@ func TestClassifyRecognisesFilesByContent(t *testing.T) {
 	}{
 		"recovery key":         {keyText, recoveryKey},
 		"from PowerShell":      {wideKey, recoveryKey},
-		"without its comments": {keyText[strings.Index(keyText, "AGE-"):], ageKey},
+		"without its comments": {ageKeyPattern.FindString(keyText) + "\n", ageKey},
 		"context file":         {string(context), contextFile},
 		"scraper's token":      {token + "\n", operatorToken},
 		"invitation":           {"mesh-host join " + api.JoinToken{Mesh: "home", Nonce: "1"}.String() + "\n", invitation},
