@@ -130,7 +130,7 @@ func (t processTree) stepUntilReaped(ctx context.Context, pid int, threads []int
 		threads = append(threads[1:], threads[0]) // a busy thread must not starve the others
 		thread, signal := nextStoppedThread(threads)
 		children := t.killChildren(ctx, pid) // it may have started another
-		if children == 0 {
+		if children == 0 && len(t.children(pid)) == 0 { // the kernel's list can skip a child while another is being reaped
 			return
 		}
 		if children != remaining {
