@@ -33,7 +33,7 @@ func RequireGoProgram(t testing.TB, pkg, version string) string {
 // RequireSOPS puts sops in PATH, and returns its path.
 func RequireSOPS(t testing.TB) string {
 	t.Helper()
-	return RequireGoProgram(t, "github.com/getsops/sops/v3/cmd/sops", "v3.13.1")
+	return RequireGoProgram(t, "github.com/getsops/sops/v3/cmd/sops", "v3.13.3")
 }
 
 // RequireOAuth2Proxy puts the version of oauth2-proxy that a page of the manual names in PATH, and returns its path.
