@@ -170,9 +170,15 @@ func TestLongChangedMountKeepsItsFiles(t *testing.T) {
 					c.run("rollback", w.module, "-y").wantExit(exitDone)
 					w.checkFiles()
 				}
+				c.removeWithData(w.module)
 			}
 		})
 	}
+}
+
+// removeWithData deletes a module's volumes, whose names the next run on the same engine needs.
+func (c *hostFixture) removeWithData(module string) {
+	c.run("rm", module, "--delete-data", "--no-backup", "--confirm", module, "-y").wantExit(exitDone)
 }
 
 func TestLongNestedDirectoriesShareTheirFiles(t *testing.T) {
@@ -195,6 +201,7 @@ func TestLongNestedDirectoriesShareTheirFiles(t *testing.T) {
 		c.run("deploy", "shop", "--no-build", "-y").wantExit(exitDone)
 	}
 	deploy("1", false)
+	defer c.removeWithData("shop")
 	c.run("exec", "shop/app", "--", "/app", "replace", "/storage/public/2027/1", "early photo").wantExit(exitDone)
 	deploy("2", true)
 	c.run("exec", "shop/app", "--", "/app", "replace", "/storage/public/2", "later photo").wantExit(exitDone)

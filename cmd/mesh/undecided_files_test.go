@@ -35,7 +35,7 @@ func (c notesApp) deploy() {
 
 // removeVolumes frees their names for other tests.
 func (c notesApp) removeVolumes() {
-	c.run("rm", "notes", "--delete-data", "--no-backup", "--confirm", "notes", "-y").wantExit(exitDone)
+	c.removeWithData("notes")
 }
 
 func (c notesApp) exec(args ...string) string {

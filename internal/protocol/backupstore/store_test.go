@@ -27,6 +27,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
+func TestMain(m *testing.M) { testenv.Run(m) }
+
 const password = "the password of shop"
 
 var firstTime = time.Date(2030, time.January, 1, 3, 0, 0, 0, time.UTC)
