@@ -25,11 +25,15 @@ func (p *pipelineFixture) runContainerHost(name string) func(id string) (contain
 	node := p.Join(name, capabilities...)
 	var last atomic.Pointer[schema.Declaration]
 	var reporting sync.Mutex
+	var volumes json.RawMessage // guarded by reporting
 	report := func() {
 		reporting.Lock()
 		defer reporting.Unlock()
 		node.Report(func(r *schema.Report) {
 			r.Capabilities = capabilities
+			if volumes != nil {
+				r.Inventory = map[string]json.RawMessage{schema.InventoryVolumes: volumes}
+			}
 			d := last.Load()
 			if d == nil {
 				return
@@ -39,6 +43,12 @@ func (p *pipelineFixture) runContainerHost(name string) func(id string) (contain
 				r.Resources = append(r.Resources, schema.ResourceStatus{ID: resource.ID, Type: resource.Type, Phase: "running"})
 			}
 		})
+	}
+	p.reportVolumes = func(list ...schema.Volume) {
+		reporting.Lock()
+		volumes, _ = json.Marshal(list)
+		reporting.Unlock()
+		report()
 	}
 	node.Listen(func(d schema.Declaration) {
 		last.Store(&d)

@@ -45,6 +45,8 @@ type pipelineFixture struct {
 	builders map[string]*reconciletest.Machine
 
 	configureBuilder func(*builder.Builder) // may be nil
+
+	reportVolumes func(...schema.Volume) // on the node of the last runContainerHost
 }
 
 func newPipelineFixture(t *testing.T) *pipelineFixture {

@@ -9,6 +9,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/registry/registrytest"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func TestDeployOfACommitComparesItsCheckout(t *testing.T) {
@@ -58,12 +59,8 @@ func TestLongCheckoutIsDeployedByCommitAndComparedAfterRemoval(t *testing.T) {
 	p.run("why", "shop").wantStdout("at commit "+second, "from commit "+second)
 	p.run("deploy", "shop", "-y", "--commit", "HEAD~").wantExit(exitFailed).wantStderr("check the commit out", "--replace")
 
-	_, err := p.Pool.Exec(t.Context(), `
-UPDATE mesh.reports SET body = jsonb_set(body, '{inventory}', coalesce(nullif(body->'inventory', 'null'), '{}')
-  || '{"volumes": [{"module": "shop", "name": "pages"}]}') WHERE node = 'n2'`)
-	if err != nil {
-		t.Fatal(err)
-	}
+	p.reportVolumes(schema.Volume{Module: "shop", Name: "pages"})
+	p.runUntil(func(r result) bool { return strings.Contains(r.stdout, "pages") }, "volume", "ls")
 	shell(`sed -i s/pages/content/g compose.yaml`)
 	p.run("deploy", "shop", "-y").wantExit(exitBlocked)
 	p.run("why", "shop").wantStdout("held back from n2", "mesh volume rename shop/pages content")
