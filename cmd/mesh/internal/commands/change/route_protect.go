@@ -46,7 +46,7 @@ func routeProtectCommand(a *cli.App) *cobra.Command {
 			"and a module's own before that of its previews. An environment or preview gets production's if it has none.\n\n" +
 			"With --from or --auth, a password is set only if you also pass --user or --password-file.\n" +
 			"Routes get a change with their next deploy. Only replacing a password needs none.",
-		Example: "  mesh route protect shop --user team --deploy < password\n" +
+		Example: "  mesh route protect shop --user team --deploy -y < password\n" +
 			"  mesh route protect shop --path /admin --from 192.0.2.0/24,2001:db8::/32\n" +
 			"  mesh route protect wiki --auth login --auth-header X-Auth-Request-Email\n" +
 			"  mesh route protect shop --previews --user team --password-file password",
