@@ -129,7 +129,7 @@ func (t processTree) stepUntilReaped(ctx context.Context, pid int, threads []int
 	for len(threads) > 0 && ctx.Err() == nil && time.Since(lastChange) < reapTimeout {
 		threads = append(threads[1:], threads[0]) // a busy thread must not starve the others
 		thread, signal := nextStoppedThread(threads)
-		children := t.killChildren(ctx, pid) // it may have started another
+		children := t.killChildren(ctx, pid)            // it may have started another
 		if children == 0 && len(t.children(pid)) == 0 { // the kernel's list can skip a child while another is being reaped
 			return
 		}
