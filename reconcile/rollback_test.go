@@ -160,7 +160,7 @@ func TestRollbackReportsMissingSecretOrManifest(t *testing.T) {
 	}
 }
 
-// The host may apply every generation or skip to the newest; the final state is the same.
+// A push can overtake a release that is in progress, which adds generations; the final state is the same.
 func TestRapidPushesConvergeOnNewest(t *testing.T) {
 	m := newMesh(t)
 	n := m.addNode("n1")
@@ -177,7 +177,9 @@ func TestRapidPushesConvergeOnNewest(t *testing.T) {
 		if version == 0 {
 			m.assign("web", "n1")
 		}
-		m.planAndPush("n1")
+		if id := m.planAndPush("n1").Release; id != 0 {
+			waitUntil(t, "the push has ended", func() bool { return mustCall(m, api.ReleaseWatch, api.ReleaseWatchIn{ID: id}).Done() })
+		}
 		digests = append(digests, manifestDigest("web", fmt.Sprint(version)))
 	}
 	waitUntil(t, "generation 5 is applied", func() bool { return m.Node("n1").Applied == 5 })
@@ -198,4 +200,10 @@ func TestRapidPushesConvergeOnNewest(t *testing.T) {
 	if short := mustCall(m, api.NodeHistory, api.NodeHistoryIn{Node: "n1", Limit: 2}).Generations; len(short) != 2 || short[1].Changes[0].From != digests[2] {
 		t.Errorf("history with limit 2 = %+v, want generations 5 and 4", short)
 	}
+
+	for version := 5; version < 10; version++ {
+		m.recordBuilds(newManifest("web", fmt.Sprint(version), withCurrentRecipe))
+		m.planAndPush("n1")
+	}
+	waitUntil(t, "the newest version runs", func() bool { return m.nodeModule("n1", "web").Running == manifestDigest("web", "9") })
 }
