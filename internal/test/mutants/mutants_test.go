@@ -225,7 +225,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a deploy deletes data outside volumes",
-		file: "reconcile/internal/release/releases/written.go", check: "r.stopForData(ctx, found)", without: "nil",
+		file: "reconcile/internal/release/releases/written.go", check: "r.stopForData(ctx, found)", without: "error(nil)",
 		pkg: "cmd/mesh/", test: "TestDeployStopsForDataOutsideVolumes",
 	},
 	{
