@@ -85,6 +85,7 @@ func parseSSHPrivateKey(c *Credential) (ssh.Signer, error) {
 // hostKeys is a set of pinned server keys. Any other key fails the handshake.
 type hostKeys []ssh.PublicKey
 
+// parseHostKeys skips the lines that it cannot parse, because a newer server also has keys of types that this client lacks.
 func parseHostKeys(lines []string) (hostKeys, error) {
 	var keys hostKeys
 	for _, line := range lines {
@@ -93,10 +94,12 @@ func parseHostKeys(lines []string) (hostKeys, error) {
 			// Try the known_hosts format, in which the host name precedes the key.
 			_, _, key, _, _, err = ssh.ParseKnownHosts([]byte(line))
 		}
-		if err != nil {
-			return nil, Errorf(HostKeyUnknown, "cannot parse pinned host key: expected a line such as \"ssh-ed25519 AAAA…\"")
+		if err == nil {
+			keys = append(keys, key)
 		}
-		keys = append(keys, key)
+	}
+	if len(keys) == 0 {
+		return nil, Errorf(HostKeyUnknown, "cannot parse any pinned host key: expected a line such as \"ssh-ed25519 AAAA…\"")
 	}
 	return keys, nil
 }

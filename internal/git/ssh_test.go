@@ -9,6 +9,9 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
+// newerKey is a line of ssh-keyscan with a type of key that the client does not know.
+const newerKey = "example.org ssh-mldsa87-p384 AAAAEHNzaC1tbGRzYTg3LXAzODQAAAABAA=="
+
 func TestSSHAuthenticationAndHostKeyPinning(t *testing.T) {
 	t.Parallel()
 	repo := testenv.Git(t)
@@ -49,6 +52,8 @@ func TestSSHAuthenticationAndHostKeyPinning(t *testing.T) {
 		"second host key":     {url, "", func(c *git.Credential) { c.HostKeys = server.HostKeys[1:] }},
 		"both host keys":      {url, "", func(c *git.Credential) { c.HostKeys = server.HostKeys }},
 		"line of known_hosts": {url, "", func(c *git.Credential) { c.HostKeys = []string{"example.org " + server.HostKeys[0]} }},
+		"also a newer type":   {url, "", func(c *git.Credential) { c.HostKeys = []string{newerKey, server.HostKeys[0]} }},
+		"only a newer type":   {url, git.HostKeyUnknown, func(c *git.Credential) { c.HostKeys = []string{newerKey} }},
 		"other host key":      {url, git.HostKeyUnknown, func(c *git.Credential) { c.HostKeys = other.HostKeys }},
 		"no host key":         {url, git.HostKeyUnknown, func(c *git.Credential) { c.HostKeys = nil }},
 		"unreadable host key": {url, git.HostKeyUnknown, func(c *git.Credential) { c.HostKeys = []string{"x"} }},
