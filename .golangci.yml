@@ -53,8 +53,8 @@ linters:
       # Listeners and supervised processes are stopped explicitly and outlive the caller's context.
       - text: "net.Listen must not be called|os/exec.Command must not be called"
         linters: [noctx]
-      # Users' backup keys are X25519, and the hosts of earlier releases accept no other recipient.
-      - text: 'SA1019: filippo.io/age\.(GenerateX25519Identity|ParseX25519Recipient) '
+      # The recovery keys of earlier releases are X25519.
+      - text: 'SA1019: filippo.io/age\.ParseX25519Recipient '
         linters: [staticcheck]
       - path: _test\.go
         linters: [gosec, noctx, errcheck, bodyclose]

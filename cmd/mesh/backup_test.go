@@ -60,7 +60,7 @@ func TestBackupIsWrittenAtomically(t *testing.T) {
 
 	o.run("backup").wantExit(exitUsage).wantStderr("-o FILE")
 	o.run("backup", "-o", file).wantExit(exitFailed).wantStderr("no recovery key", "mesh backup key")
-	key := o.run("backup", "key").wantExit(exitDone).wantStdout("AGE-SECRET-KEY-1", "recovery key of mesh lab").wantStderr("shown only once").stdout
+	key := o.run("backup", "key").wantExit(exitDone).wantStdout("AGE-SECRET-KEY-PQ-1", "recovery key of mesh lab").wantStderr("shown only once").stdout
 	if again := o.run("backup", "key").wantExit(exitFailed).wantStderr("created by anna", "--replace"); again.stdout != "" {
 		t.Errorf("an unregistered key was printed:\n%s", again.stdout)
 	}

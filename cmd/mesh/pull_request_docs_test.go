@@ -27,7 +27,7 @@ func (o *operator) shell(dir, script string, env ...string) string {
 
 func TestLongPullRequestTutorialAndWorkflows(t *testing.T) {
 	testenv.RequireSOPS(t)
-	testenv.RequireGoProgram(t, "filippo.io/age/cmd/age-keygen", "v1.3.2")
+	testenv.RequireGoProgram(t, "filippo.io/age/cmd/age-keygen", "v1.4.0")
 	m := newGitMesh(t)
 	m.writeApp("", "news", "", "") // the first tutorial's repository, with an image that needs no BuildKit
 	m.repo.Write("Dockerfile", "")

@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"strings"
 
 	"filippo.io/age"
 )
@@ -16,9 +17,17 @@ func header(module, name string) []byte {
 	return fmt.Appendf(nil, "mesh-escrow/1 %q %q\n", module, name)
 }
 
+// ParseRecipient parses a public recovery key: a post-quantum one, or an X25519 key from an earlier release.
+func ParseRecipient(text string) (age.Recipient, error) {
+	if strings.HasPrefix(text, "age1pq1") {
+		return age.ParseHybridRecipient(text)
+	}
+	return age.ParseX25519Recipient(text)
+}
+
 // Encrypt encrypts a module's secret to a public recovery key.
 func Encrypt(recipient, module, name string, value []byte) ([]byte, error) {
-	key, err := age.ParseX25519Recipient(recipient)
+	key, err := ParseRecipient(recipient)
 	if err != nil {
 		return nil, fmt.Errorf("invalid public recovery key: %w", err)
 	}

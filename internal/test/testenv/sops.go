@@ -51,7 +51,7 @@ func RequireOAuth2Proxy(t testing.TB, page string) string {
 // UseNewAgeKey gives sops a new key, in place of any earlier one.
 func UseNewAgeKey(t *testing.T) {
 	t.Helper()
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	must(t, err)
 	t.Setenv("SOPS_AGE_KEY", key.String())
 	t.Setenv("SOPS_AGE_RECIPIENTS", key.Recipient().String())

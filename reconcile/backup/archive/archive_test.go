@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
+	"golang.org/x/text/encoding/unicode"
+
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
@@ -87,12 +90,14 @@ func TestVerifyDistinguishesTruncationFromDamage(t *testing.T) {
 	if _, err := archive.Verify(bytes.NewReader(file), recoveryKey); err != nil {
 		t.Fatal(err)
 	}
-	for _, at := range []int{1, 30, 100, 190, 230, 1000, len(file) / 2, len(file) - 70_000, len(file) - 65_552, len(file) - 500, len(file) - 1} {
+	// The header ends with its MAC and a nonce. Damage to the wrapped key in it looks like another key.
+	payload := bytes.Index(file, []byte("\n--- ")) + 65
+	for _, at := range []int{1, 30, 100, payload + 6, payload + 46, payload + 816, len(file) / 2, len(file) - 70_000, len(file) - 65_552, len(file) - 500, len(file) - 1} {
 		if _, err := archive.Verify(bytes.NewReader(file[:at]), recoveryKey); !errors.Is(err, archive.ErrCut) {
 			t.Errorf("truncated at %d of %d: err = %v, want ErrCut", at, len(file), err)
 		}
 	}
-	for _, at := range []int{190, 240, 1000, len(file) / 2, len(file) - 70_000, len(file) - 500, len(file) - 1} {
+	for _, at := range []int{payload + 6, payload + 56, payload + 816, len(file) / 2, len(file) - 70_000, len(file) - 500, len(file) - 1} {
 		damaged := bytes.Clone(file)
 		damaged[at] ^= 4
 		if _, err := archive.Verify(bytes.NewReader(damaged), recoveryKey); !errors.Is(err, archive.ErrDamaged) {
@@ -164,5 +169,40 @@ func TestJoinedReadsEveryPart(t *testing.T) {
 		if name, _, err := r.Next(); name != following || errors.Is(err, io.EOF) != (following == "") {
 			t.Errorf("next entry = %q, %v; want %q", name, err, following)
 		}
+	}
+}
+
+func TestKeyOfAnEarlierReleaseStillWorks(t *testing.T) {
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // as earlier releases did
+	if err != nil {
+		t.Fatal(err)
+	}
+	key, err := archive.ReadKey(strings.NewReader(identity.String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := key.Recipient(), identity.Recipient().String(); got != want {
+		t.Errorf("Recipient = %s, want %s", got, want)
+	}
+	if err := archive.CheckRecipient(key.Recipient()); err != nil {
+		t.Error(err)
+	}
+	if _, err := archive.Open(bytes.NewReader(writeArchive(t, key, 10)), key); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestNewKeyIsPostQuantumAndSurvivesPowerShell(t *testing.T) {
+	key := newKey(t)
+	if !strings.HasPrefix(key.Recipient(), "age1pq1") {
+		t.Errorf("Recipient = %.20s, want a post-quantum key", key.Recipient())
+	}
+	saved, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(key.Text("lab", time.Now()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	read, err := archive.ReadKey(strings.NewReader(saved))
+	if err != nil || read.Recipient() != key.Recipient() {
+		t.Errorf("ReadKey = %.20s, %v; want %.20s", read.Recipient(), err, key.Recipient())
 	}
 }

@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -10,22 +9,45 @@ import (
 	"time"
 
 	"filippo.io/age"
+
+	"github.com/mesh-control/mesh/internal/protocol/escrow"
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // Key is a private recovery key, which decrypts backups.
-type Key struct{ identity *age.X25519Identity }
+type Key struct {
+	identity  identity
+	recipient string
+}
 
-// NewKey generates a recovery key.
+// identity is an age key of either kind.
+type identity interface {
+	age.Identity
+	fmt.Stringer
+}
+
+// NewKey generates a post-quantum recovery key.
 func NewKey() (Key, error) {
-	identity, err := age.GenerateX25519Identity()
+	generated, err := age.GenerateHybridIdentity()
 	if err != nil {
 		return Key{}, fmt.Errorf("generate recovery key: %w", err)
 	}
-	return Key{identity}, nil
+	return Key{generated, generated.Recipient().String()}, nil
 }
 
-// Recipient returns the public key ("age1…") that backups are encrypted to.
-func (k Key) Recipient() string { return k.identity.Recipient().String() }
+// parseKey parses a post-quantum key, or an X25519 key from an earlier release.
+func parseKey(text string) (Key, error) {
+	if hybrid, err := age.ParseHybridIdentity(text); err == nil {
+		return Key{hybrid, hybrid.Recipient().String()}, nil
+	}
+	if classic, err := age.ParseX25519Identity(text); err == nil {
+		return Key{classic, classic.Recipient().String()}, nil
+	}
+	return Key{}, errors.New("invalid recovery key: a character is missing or wrong")
+}
+
+// Recipient returns the public key ("age1…") that backups are encrypted to. A post-quantum one has about 2,000 characters.
+func (k Key) Recipient() string { return k.recipient }
 
 // Text returns the key in age-keygen's file format.
 func (k Key) Text(mesh string, at time.Time) string {
@@ -34,7 +56,7 @@ func (k Key) Text(mesh string, at time.Time) string {
 
 // CheckRecipient returns an error unless text is a public recovery key.
 func CheckRecipient(text string) error {
-	if _, err := age.ParseX25519Recipient(text); err != nil {
+	if _, err := escrow.ParseRecipient(text); err != nil {
 		return errors.New("invalid public recovery key: expected a key that starts with age1")
 	}
 	return nil
@@ -59,21 +81,14 @@ func ReadKeyFile(name string, stdin io.Reader) (Key, error) {
 
 // ReadKey reads a key written by [Key.Text]. It ignores surrounding text, such as the rest of an email.
 func ReadKey(r io.Reader) (Key, error) {
-	lines := bufio.NewScanner(io.LimitReader(r, 1<<20))
-	for lines.Scan() {
-		for word := range strings.FieldsSeq(lines.Text()) {
-			if !strings.HasPrefix(strings.ToUpper(word), "AGE-SECRET-KEY-") {
-				continue
-			}
-			identity, err := age.ParseX25519Identity(strings.ToUpper(word))
-			if err != nil {
-				return Key{}, errors.New("invalid recovery key: a character is missing or wrong")
-			}
-			return Key{identity}, nil
-		}
-	}
-	if err := lines.Err(); err != nil {
+	text, err := io.ReadAll(io.LimitReader(r, 1<<20))
+	if err != nil {
 		return Key{}, fmt.Errorf("read recovery key: %w", err)
 	}
-	return Key{}, errors.New("no recovery key found: expected a key that starts with AGE-SECRET-KEY-1")
+	for word := range strings.FieldsSeq(strings.ToUpper(textfile.Decode(text))) {
+		if strings.HasPrefix(word, "AGE-SECRET-KEY-") {
+			return parseKey(word)
+		}
+	}
+	return Key{}, errors.New("no recovery key found: expected a key that starts with AGE-SECRET-KEY-")
 }

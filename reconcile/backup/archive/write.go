@@ -10,6 +10,8 @@ import (
 
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/mesh-control/mesh/internal/protocol/escrow"
 )
 
 // chunkSize is the number of bytes that the "age" encryption library encrypts at a time.
@@ -28,9 +30,9 @@ type Writer struct {
 
 // Create returns a Writer that encrypts a backup to the given public recovery key ("age1…").
 func Create(w io.Writer, recipient string, at time.Time) (*Writer, error) {
-	to, err := age.ParseX25519Recipient(recipient)
+	to, err := escrow.ParseRecipient(recipient)
 	if err != nil {
-		return nil, fmt.Errorf("parse public recovery key %q: %w", recipient, err)
+		return nil, fmt.Errorf("parse public recovery key %.70q: %w", recipient, err)
 	}
 	file := &countingWriter{Writer: w}
 	encrypted, err := age.Encrypt(file, to)

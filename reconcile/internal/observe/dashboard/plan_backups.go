@@ -145,7 +145,7 @@ func planBackupTarget(r *request) (*plan, error) {
 	}
 	p := &plan{Title: "Set the backup target", Verb: "Set target", Back: backToBackups}
 	if backups.Key == nil {
-		p.Steps = []planStep{{Title: "encrypt all backups to this recovery key", Detail: key.Recipient()}}
+		p.Steps = []planStep{{Title: "encrypt all backups to this recovery key", Detail: fmt.Sprintf("%.24s…", key.Recipient())}}
 	}
 	p.Steps = append(p.Steps, planStep{Title: "prepare " + target.Location}, planStep{Title: "write all later backups there"})
 	p.apply = func(r *request) (string, error) {
