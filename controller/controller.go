@@ -26,6 +26,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/flaghelp"
 	"github.com/mesh-control/mesh/internal/idlememory"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
@@ -37,7 +38,7 @@ func Main(plugins ...extension.Extension) {
 	go idlememory.Release()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := newRootCommand(plugins).ExecuteContext(ctx); err != nil {
+	if err := flaghelp.Install(newRootCommand(plugins)).ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-controller:", err)
 		os.Exit(1)
 	}

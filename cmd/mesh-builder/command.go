@@ -19,6 +19,7 @@ import (
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/flaghelp"
 	"github.com/mesh-control/mesh/internal/network/listen"
 	"github.com/mesh-control/mesh/internal/protocol/pressure"
 	"github.com/mesh-control/mesh/schema"
@@ -37,7 +38,7 @@ var errFailed = errors.New("build failed")
 // run executes the command line and returns the exit code. Only tests set onPhase.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer, onPhase func(schema.Phase)) int {
 	o := &options{onPhase: onPhase}
-	cmd := rootCommand(o)
+	cmd := flaghelp.Install(rootCommand(o))
 	cmd.SetArgs(args)
 	cmd.SetOut(stdout)
 	cmd.SetErr(stderr)

@@ -21,6 +21,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/catalogue/source"
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/flaghelp"
 	"github.com/mesh-control/mesh/internal/idlememory"
 	"github.com/mesh-control/mesh/internal/network/listen"
 	"github.com/mesh-control/mesh/internal/project/procfile"
@@ -31,7 +32,7 @@ func main() {
 	go idlememory.Release()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := rootCommand().ExecuteContext(ctx); err != nil {
+	if err := flaghelp.Install(rootCommand()).ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-catalogue:", err)
 		os.Exit(1)
 	}

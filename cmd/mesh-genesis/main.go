@@ -16,6 +16,7 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/internal/acmeoffer"
 	"github.com/mesh-control/mesh/genesis"
+	"github.com/mesh-control/mesh/internal/flaghelp"
 )
 
 func main() {
@@ -23,7 +24,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop) // let a second signal kill the process
-	if err := rootCommand().ExecuteContext(ctx); err != nil {
+	if err := flaghelp.Install(rootCommand()).ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-genesis:", err)
 		os.Exit(1)
 	}

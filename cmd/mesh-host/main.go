@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"syscall"
 
+	"github.com/mesh-control/mesh/internal/flaghelp"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -26,7 +27,7 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // let a second signal kill the process
-	err := rootCommand().ExecuteContext(ctx)
+	err := flaghelp.Install(rootCommand()).ExecuteContext(ctx)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-host: "+err.Error())

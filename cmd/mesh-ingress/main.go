@@ -18,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/flaghelp"
 	"github.com/mesh-control/mesh/internal/network/cloudflare"
 	"github.com/mesh-control/mesh/internal/network/ingress"
 	"github.com/mesh-control/mesh/internal/network/ingress/control"
@@ -27,7 +28,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := rootCommand().ExecuteContext(ctx); err != nil {
+	if err := flaghelp.Install(rootCommand()).ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-ingress:", err)
 		os.Exit(1)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/internal/flaghelp"
 	"github.com/mesh-control/mesh/internal/idlememory"
 	"github.com/mesh-control/mesh/registry/server"
 )
@@ -22,7 +23,7 @@ func main() {
 	go idlememory.Release()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := rootCommand().ExecuteContext(ctx); err != nil {
+	if err := flaghelp.Install(rootCommand()).ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "mesh-registry:", err)
 		os.Exit(1)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/completion"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
+	"github.com/mesh-control/mesh/internal/flaghelp"
 )
 
 // The build of a release sets these.
@@ -46,7 +47,7 @@ func main() {
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, getenv func(string) string) int {
 	stdout, stderr = cli.SanitizeIfTerminal(stdout), cli.SanitizeIfTerminal(stderr)
 	a := &cli.App{Stdin: stdin, Stdout: stdout, Stderr: stderr, Getenv: getenv, ReleaseURL: releaseURL}
-	root := rootCommand(a)
+	root := flaghelp.Install(rootCommand(a))
 	addExtensionCommands(ctx, a, root, args)
 	addAliases(root)
 	completion.AddCompletions(a, root)
