@@ -1,33 +1,27 @@
 package schema
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	encoding "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// detectUTF16Or32 returns "UTF-16" or "UTF-32" if the JSON in data uses that encoding, and "" otherwise. It
-// looks for a byte order mark or for zero bytes around the first character.
-func detectUTF16Or32(data []byte) string {
-	if len(data) < 4 {
-		return ""
-	}
-	start := string(data[:4])
-	switch zeros := bytes.Count(data[:4], []byte{0}); {
-	case start == "\xff\xfe\x00\x00", start == "\x00\x00\xfe\xff", zeros == 3:
-		return "UTF-32"
-	case start[:2] == "\xff\xfe", start[:2] == "\xfe\xff", zeros == 2:
-		return "UTF-16"
-	}
-	return ""
+// toUTF8 converts a file that people edit from UTF-16, and removes a byte order mark.
+func toUTF8(data []byte) []byte {
+	text, _, _ := transform.Bytes(encoding.BOMOverride(transform.Nop), data) // replaces invalid UTF-16, and so cannot fail
+	return text
 }
 
 // describeConfusableChar describes the first character of text if it resembles JSON syntax or is
 // invisible, as happens in text pasted from a web page. Otherwise it returns "".
 func describeConfusableChar(text []byte) string {
 	switch r, _ := utf8.DecodeRune(text); {
+	case r == 0:
+		return "a zero byte; save the file as UTF-8"
 	case r < utf8.RuneSelf:
 		return ""
 	case r == '\u00a0', r == '\u202f':

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/agext/levenshtein"
 )
 
 type jsonKind = jsontext.Kind
@@ -264,7 +266,7 @@ func hintWhichTypesHaveField(pluralTypeNames []string) string {
 }
 
 // closestName returns the candidate most similar to name, or "" if none is close. It picks the smallest edit
-// distance, allowing at most one edit per three characters of name. As a fallback, it accepts a candidate
+// distance, allowing at most one wrong letter per three characters of name. As a fallback, it accepts a candidate
 // that starts with name, or one that name extends with a dash. The shorter string must have at least four
 // characters.
 func closestName(name string, candidates []string) string {
@@ -272,9 +274,9 @@ func closestName(name string, candidates []string) string {
 		return ""
 	}
 	folded := strings.ToLower(strings.ReplaceAll(name, "_", "-"))
-	best, least := "", len(folded)/3+1
+	best, least := "", len(folded)/3*2+1
 	for _, candidate := range candidates {
-		if d := editDistance(folded, strings.ToLower(candidate)); d < least {
+		if d := levenshtein.Distance(folded, strings.ToLower(candidate), typoCosts); d < least {
 			best, least = candidate, d
 		}
 	}
@@ -289,28 +291,8 @@ func closestName(name string, candidates []string) string {
 	return ""
 }
 
-// editDistance counts the insertions, deletions, substitutions and adjacent swaps needed to turn a into b.
-func editDistance(a, b string) int {
-	before, above, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range above {
-		above[j] = j
-	}
-	for i := range len(a) {
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := above[j]
-			if a[i] != b[j] {
-				cost++
-			}
-			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
-				cost = min(cost, before[j-1]+1)
-			}
-			row[j+1] = min(cost, above[j+1]+1, row[j]+1)
-		}
-		before, above, row = above, row, before
-	}
-	return above[len(b)]
-}
+// typoCosts makes a swap of two letters as close as one wrong letter. Both cost 2, and a missing or extra letter costs 1.
+var typoCosts = levenshtein.NewParams().SubCost(2)
 
 // sortedKeys returns the keys of m in order, which keeps errors deterministic.
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

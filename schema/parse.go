@@ -28,7 +28,7 @@ var documentTypes = [...]reflect.Type{
 
 // ParseModule parses and validates a module.json. file is used only in error messages.
 func ParseModule(file string, data []byte) (*Module, error) {
-	return parseDocument(file, data, documentModule, func(c *checker, m *Module) {
+	return parseDocument(file, toUTF8(data), documentModule, func(c *checker, m *Module) {
 		m.convertHostNames()
 		c.checkModule(m)
 	})
@@ -61,7 +61,7 @@ func ParseReport(file string, data []byte) (*Report, error) {
 
 // ParseMesh reads a mesh.json.
 func ParseMesh(file string, data []byte) (*Mesh, error) {
-	return parseDocument(file, data, documentMesh, func(c *checker, m *Mesh) {
+	return parseDocument(file, toUTF8(data), documentMesh, func(c *checker, m *Mesh) {
 		m.convertHostNames()
 		c.checkMeshFile(m)
 	})

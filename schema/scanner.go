@@ -181,14 +181,6 @@ func scanJSON(data []byte, limit scanLimits, errs *errorCollector) *jsonNode {
 		errs.add(limit.bytes, "", "the document has %d bytes; the limit is %d", len(data), limit.bytes)
 		return nil
 	}
-	if bytes.HasPrefix(data, []byte("\xef\xbb\xbf")) {
-		errs.add(0, "", "starts with a byte order mark; save the file as plain UTF-8")
-		return nil
-	}
-	if encoding := detectUTF16Or32(data); encoding != "" {
-		errs.add(0, "", "is encoded as %s; save the file as plain UTF-8", encoding)
-		return nil
-	}
 	s := &scanner{data: data, limit: limit, errs: errs,
 		dec: jsontext.NewDecoder(bytes.NewBuffer(data), jsontext.AllowDuplicateNames(true))}
 	root := &jsonNode{}

@@ -102,7 +102,7 @@ func shrinkCopy(ctx context.Context, entries []archive.Entry) error {
 		if err = errors.Join(err, file.Close()); err != nil {
 			return err
 		}
-		if slices.Contains(start, 0) && !textfile.IsUTF16(start) {
+		if slices.Contains(textfile.ToUTF8(start), 0) {
 			entries[i], total = archive.Text(entry.Name, ""), total-entry.Size
 			entries[i].Kind = entry.Kind
 		}
