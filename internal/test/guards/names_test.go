@@ -31,7 +31,7 @@ var unavoidableNames = map[string]string{
 	"they need the private state of a released client": `builder/clone.Clone.EntriesWithoutSubmodules
 		catalogue/source.Client.Descendants catalogue/source.Client.MergeInto
 		reconcile/host/engine.Container.Program reconcile/host/engine.Container.StopTimeout reconcile/host/engine.Engine.StopWithin
-		reconcile/host/join.Joined.CheckServerPorts`,
+		reconcile/host/engine.AllowLoopbackRemedy reconcile/host/engine.RefusesLoopback reconcile/host/join.Joined.CheckServerPorts`,
 	"the installer records declarations too, and has no ports":                   `reconcile/inventory.RecordRoutesOfPartners`,
 	"the work queue owns the table, and is below the extensions and their ports": `reconcile/work.LastErrors`,
 	"package releases carries out the pushes of delivery, through its released types and on its tables": `

@@ -8,7 +8,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/moby/moby/client"
@@ -30,15 +32,44 @@ func (e *Engine) pullOnce(ctx context.Context, reference string) error {
 		err = response.Wait(ctx)
 		response.Close()
 	}
-	// The host's registry proxy serves plain HTTP on loopback, which Docker allows by default. Podman allows
-	// it only through an option of its native API, so retry with that API.
+	// The host's registry proxy serves plain HTTP on loopback. Podman allows that only through an option of its native API.
 	if err != nil && strings.Contains(err.Error(), "server gave HTTP response to HTTPS client") && isLoopbackRegistry(reference) {
-		err = e.pullWithPodmanOverHTTP(ctx, reference)
+		if e.IsPodman(ctx) {
+			err = e.pullWithPodmanOverHTTP(ctx, reference)
+		} else {
+			err = fmt.Errorf("%w; %s", err, AllowLoopbackRemedy)
+		}
 	}
 	if err != nil && strings.Contains(err.Error(), "invalid tar header") && e.predatesZstd(ctx) {
 		err = fmt.Errorf("the image is probably compressed with zstd: upgrade this node to Docker 23 or later, or use an image with gzip layers: %w", err)
 	}
 	return wrapEngineError("pull", reference, err)
+}
+
+// AllowLoopbackRemedy is the step after which Docker pulls from the host's registry proxy.
+const AllowLoopbackRemedy = `add "127.0.0.0/8" to "insecure-registries" in /etc/docker/daemon.json, and run systemctl reload docker`
+
+// RefusesLoopback reports whether the engine at address requires TLS from registries on loopback. Docker does since 29.10, if
+// daemon.json has a list of insecure registries without them.
+func RefusesLoopback(ctx context.Context, address string) bool {
+	e, err := Open(address)
+	if err != nil {
+		return false
+	}
+	defer e.Close()
+	found, err := e.cli.Info(ctx, client.InfoOptions{})
+	if err != nil || found.Info.RegistryConfig == nil || e.IsPodman(ctx) {
+		return false
+	}
+	registries := found.Info.RegistryConfig
+	for name, index := range registries.IndexConfigs {
+		if !index.Secure && isLoopbackRegistry(name) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(registries.InsecureRegistryCIDRs, func(insecure netip.Prefix) bool {
+		return insecure.Contains(netip.MustParseAddr("127.0.0.1"))
+	})
 }
 
 // predatesZstd reports whether the engine is the last Docker release before 23.
