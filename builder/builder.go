@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -90,7 +91,7 @@ type Builder struct {
 	OnPhase func(schema.Phase)
 	Log     *slog.Logger
 
-	lock *os.File
+	lock io.Closer
 }
 
 // Start locks the working directory and removes the leftovers of previous runs.

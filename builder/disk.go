@@ -23,7 +23,7 @@ func (b *Builder) cancelOnLowDiskSpace(parent context.Context) (ctx context.Cont
 		// Also watch the container engine's disk. If the engine is unreachable, carry on: a build that needs
 		// it fails later anyway.
 		if root, err := b.engineDataDir(ctx); err == nil {
-			disks = append(disks, pathsOnEngineDisks(root, fileExists)...)
+			disks = append(disks, pathsOnEngineDisks(root, files.Exists)...)
 		}
 	}
 	checkDisks := func() {
@@ -69,11 +69,6 @@ func pathsOnEngineDisks(dataDir string, exists func(string) bool) []string {
 		return []string{"/"}
 	}
 	return nil
-}
-
-func fileExists(name string) bool {
-	_, err := os.Stat(name)
-	return err == nil
 }
 
 // engineTimeout keeps an unresponsive container engine from blocking the builder.

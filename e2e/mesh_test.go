@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -55,8 +56,8 @@ func (u uninstallRunner) Run() int {
 var shared struct {
 	once     sync.Once
 	err      error
-	dir, bin string   // installation and program directories
-	lock     *os.File // referenced here so that garbage collection does not release the lock
+	dir, bin string    // installation and program directories
+	lock     io.Closer // referenced here so that garbage collection does not release the lock
 	engine   string
 	output   bytes.Buffer
 

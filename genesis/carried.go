@@ -9,9 +9,9 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/environment"
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/images"
 	"github.com/mesh-control/mesh/genesis/internal/noengine"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/internal/install/foundation"
 )
@@ -45,7 +45,7 @@ func (in *installSteps) importShippedImagesAndGoModules(ctx context.Context) (st
 		return "", err
 	}
 	defer client.Close()
-	airGapped := fromBundle && !fsutil.Exists(filepath.Join(in.CarriedDirectory(), releaseFile))
+	airGapped := fromBundle && !files.Exists(filepath.Join(in.CarriedDirectory(), releaseFile))
 	release, err := in.importFromRelease(func(release images.Release) error {
 		importer := images.Importer{Layout: in.Layout(), Release: release, Offline: in.Offline, Out: in.Out}
 		if err := importer.Import(ctx, client, all, airGapped); err != nil {
@@ -84,7 +84,7 @@ func (in *installSteps) assembleImages(ctx context.Context) ([]carried.Image, er
 	}
 	makers = append(makers, carried.Busybox, carried.BuildKit(in.Out))
 	makers = append(makers, carried.System{}.Providers()...)
-	if registry := in.programFile("mesh-registry"); fsutil.Exists(registry) {
+	if registry := in.programFile("mesh-registry"); files.Exists(registry) {
 		makers = append(makers, carried.Registry(registry))
 	}
 	// A running mesh needs no server images, but takes the patches in those packages that are still installed.

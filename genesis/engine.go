@@ -6,6 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/noengine"
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // podmanEngine is the socket of a Podman that runs as root.
@@ -14,7 +15,7 @@ const podmanEngine = "unix:///run/podman/podman.sock"
 // findEngine returns Docker's socket, or Podman's if only that exists.
 func findEngine() string {
 	for _, engine := range []string{defaultEngine, podmanEngine} {
-		if fsutil.Exists(strings.TrimPrefix(engine, "unix://")) {
+		if files.Exists(strings.TrimPrefix(engine, "unix://")) {
 			return engine
 		}
 	}

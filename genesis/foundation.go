@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/genesis/internal/localnode"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
 
@@ -75,7 +75,7 @@ func (in *installSteps) startHost(ctx context.Context) (hasDeclaration bool, err
 // ensureRegistry makes a registry available to the later installation phases. It uses the permanent registry
 // if an earlier installer run set that up. Otherwise it starts a temporary bootstrap registry.
 func (in *installSteps) ensureRegistry(ctx context.Context) (string, error) {
-	if fsutil.Exists(in.Layout().Host().ConfigFile()) {
+	if files.Exists(in.Layout().Host().ConfigFile()) {
 		hasDeclaration, err := in.startHost(ctx)
 		if err != nil {
 			return "", err

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/noengine"
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // Installer installs a mesh on this machine. If Dir already contains an installation, Mesh, Node, Address,
@@ -73,11 +74,11 @@ func (in *installSteps) install(ctx context.Context) error {
 	if err := in.ResolveDir(); err != nil {
 		return err
 	}
-	if fsutil.Exists(in.Layout().RestoreStateFile()) && !in.Layout().HandedOver() {
+	if files.Exists(in.Layout().RestoreStateFile()) && !in.Layout().HandedOver() {
 		return fmt.Errorf("a restore is unfinished in %s: run mesh-genesis restore again with the same file, "+
 			"or discard it with mesh-genesis uninstall", in.Dir)
 	}
-	if fsutil.Exists(in.Layout().MoveStateFile()) {
+	if files.Exists(in.Layout().MoveStateFile()) {
 		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
 	}
 	if err := errors.Join(in.CheckNoUnfinishedRepair(), in.applyDefaults(), in.ChooseFoundation(), in.checkPrivateRange(), in.checkDomain()); err != nil {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -21,7 +22,7 @@ func (in *installSteps) closePortsUntilHandOver() error {
 
 // openPortsForOlderController undoes that for the controller in an earlier release's backup, which could admit no node.
 func (in *installSteps) openPortsForOlderController(ctx context.Context, client api.Caller) error {
-	if !fsutil.Exists(in.startClosedFile()) {
+	if !files.Exists(in.startClosedFile()) {
 		return nil
 	}
 	_, err := api.NetworkAccessShow.Do(ctx, client, api.None{})

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/external"
 )
 
@@ -108,7 +109,7 @@ func (in *installSteps) requirePreflightSuccess(ctx context.Context, warnings io
 // preflightNewInstallation runs the preflight checks before anything is written, so that a rejected
 // installation leaves no files.
 func (in *installSteps) preflightNewInstallation(ctx context.Context) error {
-	if fsutil.Exists(in.Layout().JournalFile()) {
+	if files.Exists(in.Layout().JournalFile()) {
 		return nil
 	}
 	if err := in.requirePreflightSuccess(ctx, io.Discard); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
 
@@ -115,7 +116,7 @@ func TestPreflightChangesNothing(t *testing.T) {
 			t.Errorf("check lacks a name, message or fix: %+v", check)
 		}
 	}
-	if fsutil.Exists(filepath.Dir(dir)) {
+	if files.Exists(filepath.Dir(dir)) {
 		t.Error("Preflight created the directory")
 	}
 }

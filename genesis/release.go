@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/images"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/releasefile"
 )
 
@@ -42,7 +43,7 @@ func (in *installSteps) importFromRelease(load func(images.Release) error) (imag
 //
 // A mesh that was installed with all files gets them at once: it may be air-gapped, or have a builder of an earlier release.
 func (in *installSteps) findRelease() (release images.Release, _ error) {
-	if !fsutil.Exists(filepath.Join(in.CarriedDirectory(), releaseFile)) {
+	if !files.Exists(filepath.Join(in.CarriedDirectory(), releaseFile)) {
 		return release, nil
 	}
 	omitted, err := releasefile.Omitted(in.CarriedDirectory())
@@ -59,7 +60,7 @@ func (in *installSteps) findRelease() (release images.Release, _ error) {
 	isNew := !in.Layout().HandedOver() && !in.Restoring
 	mayDefer := !in.Offline && (defers || isNew)
 	release.URL, err = in.releaseURL()
-	usesPublicGo := errors.Is(err, errNoReleaseURL) && mayDefer && fsutil.Exists(filepath.Join(in.CarriedDirectory(), withoutGoFile))
+	usesPublicGo := errors.Is(err, errNoReleaseURL) && mayDefer && files.Exists(filepath.Join(in.CarriedDirectory(), withoutGoFile))
 	if err != nil && !usesPublicGo {
 		return release, err
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/environment"
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/hint"
 )
 
@@ -77,7 +77,7 @@ func (in *installSteps) omitURLWithCredentials(module, setting, url string) stri
 // goProxyForBuilds returns the GOPROXY value for builds, or "" for Go's default. If the installer shipped Go
 // modules, the catalogue acts as a Go module proxy for them, and its URL is listed before externalProxy.
 func (in *installSteps) goProxyForBuilds(externalProxy string) string {
-	if !fsutil.Exists(in.Layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
+	if !files.Exists(in.Layout().NodePath(layout.Repositories + "/" + gitserve.GoProxy)) {
 		return externalProxy
 	}
 	return in.GoProxyURL() + "," + cmp.Or(externalProxy, environment.DefaultGoProxy)

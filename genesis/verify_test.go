@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
 
@@ -48,7 +49,7 @@ func TestVerifyWritesNothing(t *testing.T) {
 		t.Errorf("err = %v, want it to name %s", err, token)
 	}
 	for _, file := range []string{token, l.FoundationFile()} {
-		if fsutil.Exists(file) {
+		if files.Exists(file) {
 			t.Errorf("Verify created %s", file)
 		}
 	}

@@ -13,6 +13,8 @@ import (
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/mesh-control/mesh/internal/input"
 )
 
 const (
@@ -48,12 +50,9 @@ func (c *Client) getRawManifest(ctx context.Context, repository, reference strin
 		return rawManifest{}, err
 	}
 	defer response.Body.Close()
-	data, err := io.ReadAll(io.LimitReader(response.Body, MaxDocument+1))
+	data, err := input.Read(response.Body, repository+"@"+reference, MaxDocument)
 	if err != nil {
 		return rawManifest{}, err
-	}
-	if len(data) > MaxDocument {
-		return rawManifest{}, fmt.Errorf("%s@%s: manifest is larger than %d bytes", repository, reference, MaxDocument)
 	}
 	found := rawManifest{mediaType: response.Header.Get("Content-Type"), data: data}
 	want := reference

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -229,7 +230,7 @@ func (c *Client) readManifest(ctx context.Context, module, digest string) (*sche
 		return nil, err
 	}
 	defer body.Close()
-	config, err := io.ReadAll(io.LimitReader(body, MaxDocument+1))
+	config, err := input.Read(body, repository+"@"+digest, MaxDocument)
 	if err != nil {
 		return nil, err
 	}

@@ -77,3 +77,9 @@ func writeAndSync(f *os.File, data []byte, mode fs.FileMode, owner Owner) error 
 	}
 	return f.Sync()
 }
+
+// Exists reports whether there is a file, directory or symbolic link at path.
+func Exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
@@ -29,10 +30,10 @@ func (l *Lab) ClusterMembers() []*Machine {
 // StartCluster starts the services that a highly available mesh needs: Patroni, etcd and RabbitMQ on m1, m2 and
 // m3, and SeaweedFS on the Git server's machine. They start again whenever their machine boots.
 func (l *Lab) StartCluster(ctx context.Context) error {
-	if !exists(l.machineByNumber(3).dir) {
+	if !files.Exists(l.machineByNumber(3).dir) {
 		return errors.New("the cluster needs three machines; run `mesh-lab up 3`")
 	}
-	if !exists(l.machineByNumber(0).Path("/etc/rc.local")) {
+	if !files.Exists(l.machineByNumber(0).Path("/etc/rc.local")) {
 		if err := l.installCluster(ctx); err != nil {
 			return err
 		}

@@ -9,11 +9,13 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // Down stops the lab and removes its network and files. A missing lab is not an error.
 func (l *Lab) Down(ctx context.Context) error {
-	if !exists(l.dir) {
+	if !files.Exists(l.dir) {
 		return nil
 	}
 	unlock, err := l.acquireLock()
@@ -66,7 +68,7 @@ func removeOrphanedLabs(ctx context.Context) error {
 	var problems []error
 	for _, name := range listLabs() {
 		l, err := Named(name)
-		if err != nil || !exists(filepath.Join(l.dir, "owner")) {
+		if err != nil || !files.Exists(filepath.Join(l.dir, "owner")) {
 			continue
 		}
 		unlock, err := l.acquireLock()

@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 var repository = regexp.MustCompile(`^/([a-z0-9][a-z0-9._-]*\.git)/`)
@@ -57,7 +59,7 @@ func ServeGit(ctx context.Context, dir, address string) error {
 }
 
 func ensureBareRepository(ctx context.Context, bare string) error {
-	if exists(bare) {
+	if files.Exists(bare) {
 		return nil
 	}
 	//nolint:gosec // the name matched the repository pattern

@@ -156,8 +156,3 @@ func listLabs() []string {
 	}
 	return found
 }
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
-}

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // JoinMemoryLimit is a shell command that puts the shell and its future children under the machine's memory limit.
@@ -15,7 +17,7 @@ const JoinMemoryLimit = "echo $$ >/run/lab-cgroup"
 
 // environment lets a host hold a disk reserve and act on shortages only if the machine has its own disk and memory.
 func (m *Machine) environment() []string {
-	if exists(filepath.Join(m.dir, "disk")) {
+	if files.Exists(filepath.Join(m.dir, "disk")) {
 		return machineEnvironment()
 	}
 	return append(machineEnvironment(), "MESH_HOST_PROTECT=off")

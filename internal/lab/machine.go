@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // Machine is one machine of a lab, running or not.
@@ -44,10 +46,10 @@ func (l *Lab) machineByNumber(number int) *Machine {
 // Machines returns every machine that has ever been started, beginning with m1.
 func (l *Lab) Machines() []*Machine {
 	var all []*Machine
-	for i := 1; exists(l.machineByNumber(i).dir); i++ {
+	for i := 1; files.Exists(l.machineByNumber(i).dir); i++ {
 		all = append(all, l.machineByNumber(i))
 	}
-	if git := l.machineByNumber(0); exists(git.dir) {
+	if git := l.machineByNumber(0); files.Exists(git.dir) {
 		all = append(all, git)
 	}
 	return all
@@ -104,7 +106,7 @@ func (m *Machine) Start(ctx context.Context) error {
 // It kills and reboots a partly booted machine, because an interrupted Start can leave the machine stuck
 // waiting for its network.
 func (m *Machine) startLocked(ctx context.Context) error {
-	if exists(m.Path("/run/booted")) {
+	if files.Exists(m.Path("/run/booted")) {
 		return nil
 	}
 	if err := m.Kill(); err != nil {
@@ -192,7 +194,7 @@ func (m *Machine) attachNetwork(ctx context.Context, pid int, control io.Writer)
 
 func (m *Machine) waitBooted(ctx context.Context, exited <-chan struct{}) error {
 	slow := time.After(20 * time.Second)
-	for !exists(m.Path("/run/booted")) {
+	for !files.Exists(m.Path("/run/booted")) {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

@@ -7,6 +7,8 @@ import (
 	"io"
 	"os/exec"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // Paths of the installation and of the operator's context file on a machine.
@@ -31,7 +33,7 @@ func (l *Lab) InstallMesh(ctx context.Context, flags ...string) error {
 		return fmt.Errorf("install a mesh on machine %s: %w", first.Name, err)
 	}
 	for _, m := range l.Machines() {
-		if m.Name == first.Name || m.Name == gitName || exists(m.Path("/var/lib/mesh/host/config.json")) {
+		if m.Name == first.Name || m.Name == gitName || files.Exists(m.Path("/var/lib/mesh/host/config.json")) {
 			continue
 		}
 		if err := m.Join(ctx); err != nil {

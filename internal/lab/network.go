@@ -89,10 +89,7 @@ func ensureNetwork(ctx context.Context, dir, name string) (network, error) {
 // deletes the lock file afterwards, so that Root is empty once the last lab is removed.
 func allocateNetwork(ctx context.Context, dir, name string) (network, error) {
 	lockPath := filepath.Join(Root, ".networks")
-	lockFile, err := lock.Exclusive(lockPath)
-	for errors.Is(err, lock.ErrHeld) && ctx.Err() == nil {
-		lockFile, err = lock.Exclusive(lockPath)
-	}
+	lockFile, err := lock.Await(ctx, lockPath)
 	if err != nil {
 		return network{}, err
 	}

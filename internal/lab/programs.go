@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/build/buildkitd/pinned"
 	"github.com/mesh-control/mesh/internal/build/goflags"
 	"github.com/mesh-control/mesh/internal/clock"
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // installedPrograms lists the binaries on every machine's PATH. It omits the controller, catalogue and
@@ -28,7 +29,7 @@ func (l *Lab) programDir() string { return filepath.Join(l.dir, "usr/local/bin")
 // only part of a later update.
 func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 	complete := filepath.Join(l.dir, "installed")
-	if exists(complete) {
+	if files.Exists(complete) {
 		return nil
 	}
 	if err := os.MkdirAll(l.programDir(), 0o755); err != nil {
@@ -38,7 +39,7 @@ func (l *Lab) installPrograms(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
-	if !exists(filepath.Join(checkout, "cmd/mesh-host")) {
+	if !files.Exists(filepath.Join(checkout, "cmd/mesh-host")) {
 		return fmt.Errorf("directory %s is not a Mesh checkout; change to the root of the Mesh repository, or pass --checkout", checkout)
 	}
 	if err := os.Symlink(checkout, filepath.Join(l.dir, "checkout")); err != nil && !errors.Is(err, os.ErrExist) {

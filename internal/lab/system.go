@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // configureSystem records Config.System and Config.Shared for machine.sh. An unset field keeps the lab's
@@ -34,7 +36,7 @@ func (l *Lab) SetSystem(root string) error {
 	if err != nil {
 		return err
 	}
-	if !exists(filepath.Join(root, "usr/bin/sh")) {
+	if !files.Exists(filepath.Join(root, "usr/bin/sh")) {
 		return fmt.Errorf("directory %s is not a root file system: it has no usr/bin/sh", root)
 	}
 	link := filepath.Join(l.dir, "system")

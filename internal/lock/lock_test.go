@@ -34,21 +34,18 @@ func TestExclusiveAllowsOneHolder(t *testing.T) {
 }
 
 // A forked child inherits the lock's file descriptor until it calls exec. The lock can therefore stay held
-// briefly after the parent closes the file, and Exclusive must wait. The test simulates the child with dup.
+// briefly after the parent is killed, and Exclusive must wait.
 func TestExclusiveWaitsForInheritedDescriptor(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "lock")
-	holder, err := lock.Exclusive(path)
+	inherited, err := os.Create(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	descriptor, err := syscall.Dup(int(holder.Fd()))
-	if err != nil {
+	if err := syscall.Flock(int(inherited.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
-	copied := os.NewFile(uintptr(descriptor), "copy")
-	_ = holder.Close()
-	time.AfterFunc(200*time.Millisecond, func() { _ = copied.Close() })
+	time.AfterFunc(200*time.Millisecond, func() { _ = inherited.Close() })
 	next, err := lock.Exclusive(path)
 	if err != nil {
 		t.Fatal(err)

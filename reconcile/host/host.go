@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"sync"
@@ -22,7 +23,7 @@ import (
 type Host struct {
 	environment
 
-	lock          *os.File
+	lock          io.Closer
 	supervisor    *services.Supervisor
 	owned         *ownedResourceStore
 	releases      *lastGoodStore

@@ -98,14 +98,14 @@ func (c converter) request(id, target string) error {
 	case s.Step != Idle && s.Step != Requested:
 		return fmt.Errorf("an earlier request is still %s", s.Step)
 	case s.Version == c.From && target == c.To:
-		if provider.Exists(c.workPath(c.From)) {
+		if files.Exists(c.workPath(c.From)) {
 			return fmt.Errorf("%s has the data of an earlier upgrade: move it away, or use --delete-old-data", c.workPath(c.From))
 		}
 		if err := files.CheckFreeSpace(c.data, files.DirectorySize(c.data)-files.DirectorySize(c.workPath(""))+emptyServerSize); err != nil {
 			return fmt.Errorf("the upgrade copies the data: %w", err)
 		}
 	case s.Version == c.To && target == c.From:
-		if !provider.Exists(filepath.Join(c.workPath(c.From), c.versionFile)) {
+		if !files.Exists(filepath.Join(c.workPath(c.From), c.versionFile)) {
 			return fmt.Errorf("the data of version %s is no longer in %s", c.From, c.workPath(""))
 		}
 	default:
@@ -205,7 +205,7 @@ func (c converter) moveOut(dir, version string) error {
 }
 
 func (c converter) moveIn(dir, version string) error {
-	if provider.Exists(dir) {
+	if files.Exists(dir) {
 		if err := c.moveEntries(dir, c.data); err != nil {
 			return err
 		}

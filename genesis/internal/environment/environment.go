@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // Proxy returns the URL of this machine's HTTP proxy. It adds a scheme if the proxy environment variable has
@@ -66,7 +66,7 @@ func GoProxy(ctx context.Context) string {
 // SystemCABundle returns the path of this machine's CA bundle, or "" if it has none.
 func SystemCABundle() string {
 	const debian = "/etc/ssl/certs/ca-certificates.crt"
-	if file := os.Getenv("SSL_CERT_FILE"); file != "" || !fsutil.Exists(debian) {
+	if file := os.Getenv("SSL_CERT_FILE"); file != "" || !files.Exists(debian) {
 		return file
 	}
 	return debian

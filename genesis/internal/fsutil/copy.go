@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // CopyTree copies a directory and preserves symbolic links.
@@ -87,7 +89,7 @@ func mirrorTree(src, dst string, visit func(path, target string, entry fs.DirEnt
 
 // sameContent reports whether two files have the same content. The second may be missing.
 func sameContent(path, other string) (bool, error) {
-	if !Exists(other) {
+	if !files.Exists(other) {
 		return false, nil
 	}
 	text, err := os.ReadFile(path)

@@ -9,15 +9,9 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 )
 
-// Exists reports whether path exists. It does not follow a symbolic link.
-func Exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
-}
-
 // NearestExistingPath returns dir if it exists, or else its nearest existing ancestor.
 func NearestExistingPath(dir string) string {
-	for !Exists(dir) {
+	for !files.Exists(dir) {
 		dir = filepath.Dir(dir)
 	}
 	return dir
@@ -41,7 +35,7 @@ func WriteJSON(path string, value any) error {
 
 // CreateDirectories creates dir and its parents, and returns the directories it created, outermost first.
 func CreateDirectories(dir string) (created []string, err error) {
-	for at := dir; !Exists(at); at = filepath.Dir(at) {
+	for at := dir; !files.Exists(at); at = filepath.Dir(at) {
 		created = append(created, at)
 	}
 	slices.Reverse(created)

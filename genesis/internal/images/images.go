@@ -92,7 +92,7 @@ var legacyServerImages = map[string]string{
 // busybox:1.35.
 func (im Importer) updateImageRecord(images []carried.Image, offline bool) (imageRecord, error) {
 	file := im.Layout.Path(layout.ImageRecordFile)
-	record := imageRecord{Servers: map[string]string{}, Deferred: im.Release.Defer && !fsutil.Exists(file)}
+	record := imageRecord{Servers: map[string]string{}, Deferred: im.Release.Defer && !files.Exists(file)}
 	switch err := files.ReadJSON(file, &record); {
 	case errors.Is(err, fs.ErrNotExist) && im.Layout.PortsAreFinal():
 		record = imageRecord{PublicNames: true, Servers: maps.Clone(legacyServerImages)}

@@ -43,7 +43,7 @@ func (im Importer) push(ctx context.Context, client *registry.Client, image carr
 // ImportPrograms gives the builders a carried directory's programs, if it has any.
 func (im Importer) ImportPrograms(ctx context.Context, client *registry.Client, carriedDir string) error {
 	programs := filepath.Join(carriedDir, packaged.Dir)
-	if !fsutil.Exists(filepath.Join(programs, packaged.IndexFile)) {
+	if !files.Exists(filepath.Join(programs, packaged.IndexFile)) {
 		return nil
 	}
 	image, err := os.MkdirTemp(im.Layout.TempDir(), "programs-")
@@ -70,7 +70,7 @@ func DefersDownloads(l layout.Layout) (bool, error) {
 // ImportGoModules copies a carried directory's Go modules to the directory that the catalogue serves.
 func (im Importer) ImportGoModules(ctx context.Context, carriedDir string) error {
 	from, to := filepath.Join(carriedDir, gitserve.GoProxy), im.Layout.NodePath(layout.Repositories+"/"+gitserve.GoProxy)
-	if !fsutil.Exists(from) {
+	if !files.Exists(from) {
 		return nil
 	}
 	isLink := func(name string) bool { return strings.HasSuffix(name, releasefile.LinkSuffix) }
@@ -84,7 +84,7 @@ func (im Importer) ImportGoModules(ctx context.Context, carriedDir string) error
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(omitted, func(name string, _ releasefile.Link) bool { return fsutil.Exists(filepath.Join(to, name)) })
+	maps.DeleteFunc(omitted, func(name string, _ releasefile.Link) bool { return files.Exists(filepath.Join(to, name)) })
 	for name, link := range omitted {
 		link.Release = im.Release.URL
 		if file := filepath.Join(to, name); im.Release.Defer {

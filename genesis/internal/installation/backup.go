@@ -10,9 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/plugins"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/backup"
 )
@@ -71,7 +71,7 @@ func (in *Installation) readInstallationFiles() (backup.Installation, error) {
 		read(l.FoundationFile(), installation.Files, "genesis/foundation"),
 		read(l.Path(layout.ImageRecordFile), installation.Files, layout.ImageRecordFile),
 	}
-	if file := l.Path(plugins.File); fsutil.Exists(file) {
+	if file := l.Path(plugins.File); files.Exists(file) {
 		problems = append(problems, read(file, installation.Files, plugins.File))
 	}
 	for _, name := range l.Host().IdentityFiles() {

@@ -10,7 +10,6 @@ import (
 	"io"
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/localnode"
@@ -18,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/registry"
@@ -119,7 +119,7 @@ func (in *Installation) EngineSocket() string {
 }
 
 // RunsAsServices reports whether the control plane was installed without an engine, and has not moved into containers since.
-func (in *Installation) RunsAsServices() bool { return fsutil.Exists(in.Layout().ServicesFile()) }
+func (in *Installation) RunsAsServices() bool { return files.Exists(in.Layout().ServicesFile()) }
 
 // ErrNoEngine is the refusal of [Installation.CheckHasEngine].
 var ErrNoEngine = errors.New("this trial mesh has no container engine: add one with mesh-genesis install --engine, or install the mesh again")

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/noengine"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/internal/install/foundation"
@@ -83,7 +84,7 @@ func (in *Installation) ChooseFoundation() error {
 		return fmt.Errorf("the installation in %s uses --foundation %s, not %s: uninstall it first, or choose another --dir", in.Dir, text, in.Foundation)
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
-	case in.Foundation == "" && !fsutil.Exists(in.Layout().PortsFile()): // a new installation; older releases wrote only a ports file, and used processes
+	case in.Foundation == "" && !files.Exists(in.Layout().PortsFile()): // a new installation; older releases wrote only a ports file, and used processes
 		images, err := carried.ReadIndex(in.CarriedDirectory())
 		if err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/runlock"
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // RerunPhases runs the given installation phases again in a running mesh. It does not record them in the
@@ -55,7 +56,7 @@ func (in *Installation) PrepareAndLockDirectory(ctx context.Context) (unlock fun
 	if err != nil {
 		return nil, err
 	}
-	if !fsutil.Exists(l.JournalFile()) {
+	if !files.Exists(l.JournalFile()) {
 		if err := journal.Append(l, journal.Entry{Phase: "preflight", Begun: true, At: time.Now().UTC(), Made: created}); err != nil {
 			return nil, err
 		}
@@ -84,9 +85,9 @@ func (in *Installation) CheckNoUnfinishedRepair() error {
 	switch {
 	case in.Repairing:
 		return nil
-	case fsutil.Exists(in.Layout().AddressChangeFile()):
+	case files.Exists(in.Layout().AddressChangeFile()):
 		return fmt.Errorf("a change of address is unfinished: run mesh-genesis repair --dir %s", in.Dir)
-	case fsutil.Exists(in.Layout().KeyChangeFile()):
+	case files.Exists(in.Layout().KeyChangeFile()):
 		return fmt.Errorf("a replacement of the keys is unfinished: run mesh-genesis repair --dir %s", in.Dir)
 	}
 	return nil

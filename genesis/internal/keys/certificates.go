@@ -6,6 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
@@ -18,7 +19,7 @@ const (
 // EnsureCertificate returns a server's certificate and key, issuing and storing them on first use.
 func (k *Set) EnsureCertificate(name string, hosts ...string) (certPEM, keyPEM []byte, err error) {
 	certPath, keyPath := k.layout.KeyFile(name+".pem"), k.layout.KeyFile(name+"-key.pem")
-	if !fsutil.Exists(certPath) {
+	if !files.Exists(certPath) {
 		cert, key, err := k.CA.Issue(name, hosts)
 		if err != nil {
 			return nil, nil, err
@@ -39,7 +40,7 @@ func (k *Set) EnsureCertificate(name string, hosts ...string) (certPEM, keyPEM [
 // No service renews certificates in such an installation. The registry therefore gets a separate CA, so that
 // it can renew its own certificate. The broker gets a certificate that lasts as long as the mesh's CA.
 func (k *Set) IssueModuleCertificates(node string, hosts []string) error {
-	if !fsutil.Exists(k.layout.KeyFile(RegistryServer + ".pem")) {
+	if !files.Exists(k.layout.KeyFile(RegistryServer + ".pem")) {
 		authority, err := pki.NewCA("registry of " + node)
 		if err != nil {
 			return err
@@ -62,7 +63,7 @@ func (k *Set) IssueModuleCertificates(node string, hosts []string) error {
 			return err
 		}
 	}
-	if fsutil.Exists(k.layout.KeyFile(BrokerServer + ".pem")) {
+	if files.Exists(k.layout.KeyFile(BrokerServer + ".pem")) {
 		return nil
 	}
 	certificate, key, err := k.CA.IssueUntilCAExpiry(BrokerServer, hosts)
@@ -75,7 +76,7 @@ func (k *Set) IssueModuleCertificates(node string, hosts []string) error {
 // ReplaceProcessCertificates is like [Set.IssueModuleCertificates], for an installation whose registry has been a
 // process until now. A restore needs the module's certificate.
 func (k *Set) ReplaceProcessCertificates(node string, hosts []string) error {
-	if !fsutil.Exists(k.layout.KeyFile(RegistryServer + "-ca.pem")) {
+	if !files.Exists(k.layout.KeyFile(RegistryServer + "-ca.pem")) {
 		if err := os.RemoveAll(k.layout.KeyFile(RegistryServer + ".pem")); err != nil {
 			return err
 		}

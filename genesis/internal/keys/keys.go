@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/pki"
 )
 
@@ -88,7 +89,7 @@ func (k *Set) passwordsByFile() map[string]*string {
 }
 
 func (k *Set) ensureCA(mesh string) error {
-	if fsutil.Exists(k.layout.KeyFile("ca.pem")) {
+	if files.Exists(k.layout.KeyFile("ca.pem")) {
 		return nil
 	}
 	if err := k.recordSafeDefaults(); err != nil { // only a new installation has no CA
@@ -117,7 +118,7 @@ func (k *Set) loadCA() (err error) {
 }
 
 func ensureSigningKey(path string) error {
-	if fsutil.Exists(path) {
+	if files.Exists(path) {
 		return nil
 	}
 	_, key, err := ed25519.GenerateKey(rand.Reader)
@@ -154,7 +155,7 @@ func ReadSigningKey(path string) (ed25519.PrivateKey, error) {
 
 // ensurePassword writes 32 random bytes in URL-safe base64 to path, unless it exists.
 func ensurePassword(path string) error {
-	if fsutil.Exists(path) {
+	if files.Exists(path) {
 		return nil
 	}
 	random := make([]byte, 32)

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/reconcile/host"
@@ -124,11 +123,11 @@ func (l Layout) Host() host.Layout { return host.NewLayout(l.NodeRoot()) }
 // is already in use. The ports become final when the host's configuration is written. In a restored mesh they
 // are always final, because the nodes already use them.
 func (l Layout) PortsAreFinal() bool {
-	return fsutil.Exists(l.Host().ConfigFile()) || fsutil.Exists(l.RestoreStateFile())
+	return files.Exists(l.Host().ConfigFile()) || files.Exists(l.RestoreStateFile())
 }
 
 // HandedOver reports whether the controller has taken over the mesh from the installer.
-func (l Layout) HandedOver() bool { return fsutil.Exists(l.HandOverFile()) }
+func (l Layout) HandedOver() bool { return files.Exists(l.HandOverFile()) }
 
 // ReadExternal returns the servers that the installation uses but does not run.
 func (l Layout) ReadExternal() (external.Services, error) {

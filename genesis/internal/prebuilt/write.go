@@ -14,7 +14,6 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/plan"
 	"github.com/mesh-control/mesh/builder/toolchain"
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/packaged"
 	"github.com/mesh-control/mesh/schema"
@@ -101,7 +100,7 @@ func (w Writer) writeProgram(ctx context.Context, m plan.Module, s plan.Step, di
 	}
 	p := packaged.Program{Name: product.Entries[0].Name}
 	file := filepath.Join(dir, p.File(m.Name))
-	if fsutil.Exists(file) {
+	if files.Exists(file) {
 		return packaged.Program{}, fmt.Errorf("two bundles have a program named %s", p.Name)
 	}
 	content, err := product.Entries[0].Open()

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/source"
 	"github.com/mesh-control/mesh/internal/build/buildkitd/pinned"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/internal/install/foundation"
@@ -26,8 +26,8 @@ func CheckSource(sourceLocation string) Check {
 		return okCheck("%s", sourceLocation)
 	}
 	dir, err := filepath.Abs(sourceLocation)
-	if fsutil.Exists(filepath.Join(dir, "go.mod")) {
-		if fsutil.Exists(filepath.Join(dir, "modules")) {
+	if files.Exists(filepath.Join(dir, "go.mod")) {
+		if files.Exists(filepath.Join(dir, "modules")) {
 			return okCheck("%s", dir)
 		}
 	} else if err == nil {
@@ -64,7 +64,7 @@ func (t Target) checkPrograms(ctx context.Context) []Check {
 		missing = append(missing, Check{Level: Fail, Message: "runc is not installed; BuildKit requires it", Fix: "apt-get install runc"})
 	}
 	for _, program := range layout.Programs {
-		if !fsutil.Exists(filepath.Join(t.Programs, program)) {
+		if !files.Exists(filepath.Join(t.Programs, program)) {
 			missing = append(missing, Check{
 				Level: Fail, Message: fmt.Sprintf("%s is not in %s", program, t.Programs),
 				Fix: "run make build, or pass its directory with --programs",

@@ -6,8 +6,8 @@ import (
 	"os/exec"
 	"path/filepath"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
@@ -20,7 +20,7 @@ func (t Target) checkEngine(ctx context.Context) Check {
 	if t.isUnfinishedWithoutEngine() {
 		return Check{Level: Fail, Message: "an installation without an engine is unfinished in " + t.Layout.Dir, Fix: "first finish it with --engine none"}
 	}
-	if t.Layout.HandedOver() && fsutil.Exists(t.Layout.ServicesFile()) && os.Getuid() != 0 {
+	if t.Layout.HandedOver() && files.Exists(t.Layout.ServicesFile()) && os.Getuid() != 0 {
 		return Check{Level: Fail, Message: "only a mesh that root has installed can add an engine", Fix: "install a new mesh as root"}
 	}
 	if err := engine.Answers(ctx, t.Engine); err != nil {
@@ -33,12 +33,15 @@ func (t Target) checkEngine(ctx context.Context) Check {
 			Fix: "start one (" + start + "), or pass its socket with --engine",
 		}
 	}
+	if engine.RefusesLoopback(ctx, t.Engine) {
+		return Check{Level: Fail, Message: "Docker would refuse to pull images from the host's proxy on 127.0.0.1", Fix: engine.AllowLoopbackRemedy}
+	}
 	return okCheck("responding at %s", t.Engine)
 }
 
 func (t Target) isUnfinishedWithoutEngine() bool {
 	finished, _ := journal.Succeeded(t.Layout, "builder") // an unreadable journal fails the first phase
-	return !finished && t.Layout.PortsAreFinal() && fsutil.Exists(t.Layout.ServicesFile())
+	return !finished && t.Layout.PortsAreFinal() && files.Exists(t.Layout.ServicesFile())
 }
 
 // checkWithoutEngine refuses the options that need containers.
@@ -55,7 +58,7 @@ func (t Target) checkWithoutEngine() Check {
 		return refuse("Mesh's packages, external servers and --foundation containers need a container engine")
 	case len(t.Toolchains) > 0:
 		return refuse("--toolchains needs a container engine")
-	case !fsutil.Exists(filepath.Join(t.Source, "go.mod")):
+	case !files.Exists(filepath.Join(t.Source, "go.mod")):
 		return refuse("without a container engine, --source must be a checkout of Mesh")
 	}
 	return okCheck("none: the control plane will run as services")

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
@@ -27,7 +27,7 @@ func (t Target) checkOtherInstallations(ctx context.Context) []Check {
 			Level: Fail, Message: fmt.Sprintf("%s already contains node %s of mesh %s", l.Dir, config.Node, config.Mesh),
 			Fix: fmt.Sprintf("resume it with --mesh %s --node %s, or choose another --dir", config.Mesh, config.Node),
 		})
-	case !fsutil.Exists(l.KeyFile("ca.pem")) && (fsutil.Exists(l.Path("postgres", "data")) || fsutil.Exists(l.Path("registry", "blobs"))):
+	case !files.Exists(l.KeyFile("ca.pem")) && (files.Exists(l.Path("postgres", "data")) || files.Exists(l.Path("registry", "blobs"))):
 		found = append(found, Check{
 			Level: Fail, Message: l.Dir + " contains the data of a mesh whose keys are missing",
 			Fix: "remove it with: mesh-genesis uninstall --yes --dir " + l.Dir,
@@ -54,11 +54,11 @@ func (t Target) checkOtherInstallations(ctx context.Context) []Check {
 // not conflicts.
 func (t Target) checkConflictingFiles() (Check, bool) {
 	l := t.Layout
-	found := slices.DeleteFunc(slices.Concat(layout.DisposablePaths, layout.DataPaths), func(name string) bool { return !fsutil.Exists(l.Path(name)) })
+	found := slices.DeleteFunc(slices.Concat(layout.DisposablePaths, layout.DataPaths), func(name string) bool { return !files.Exists(l.Path(name)) })
 	if others, _ := os.ReadDir(l.Path("genesis")); len(others) > 0 {
 		found = append(found, "genesis")
 	}
-	if len(found) == 0 || fsutil.Exists(l.JournalFile()) {
+	if len(found) == 0 || files.Exists(l.JournalFile()) {
 		return Check{}, false
 	}
 	return Check{

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -54,7 +55,7 @@ func Run(ctx context.Context, in *installation.Installation, options Options) er
 	if note != "" {
 		fmt.Fprintf(in.Out, "%-7s %s\n", "disk", note)
 	}
-	if fsutil.Exists(in.Layout().MoveStateFile()) {
+	if files.Exists(in.Layout().MoveStateFile()) {
 		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
 	}
 	in.Repairing = true

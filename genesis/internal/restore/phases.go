@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
@@ -210,7 +211,7 @@ func (r *restorer) verifyImagesAfterHostReport(ctx context.Context) (string, err
 // existing files.
 func restoreInstallationFiles(l layout.Layout, backedUp backup.Installation) error {
 	writeIfMissing := func(name string, text []byte) error {
-		if fsutil.Exists(name) {
+		if files.Exists(name) {
 			return nil
 		}
 		return fsutil.WriteFile(name, text, 0o600)

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
@@ -29,7 +29,7 @@ func (r *restorer) printRestoreSummary() {
 	printf := func(format string, arguments ...any) { fmt.Fprintf(r.Out, format+"\n", arguments...) }
 	printf("\nmesh %s is running at %s, restored to %s", r.Mesh, r.ControllerURL(), r.backup.Made.UTC().Format(time.RFC3339))
 	printf("restored  database, keys, identity of %s; %s", r.Node, strings.Join(moduleNames(r.backup.Held), ", "))
-	builtByInstaller := func(module string) bool { return fsutil.Exists(r.Layout().ResultFile(module)) }
+	builtByInstaller := func(module string) bool { return files.Exists(r.Layout().ResultFile(module)) }
 	if rest := slices.DeleteFunc(moduleNames(r.backup.Rebuilt), builtByInstaller); len(rest) > 0 {
 		printf("rebuild   %s: mesh build --behind, then mesh push --behind", strings.Join(rest, ", "))
 	}

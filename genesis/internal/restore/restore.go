@@ -198,7 +198,7 @@ func (r *restorer) checkBackupAndTarget(ctx context.Context) error {
 	// Reject a directory that holds another installation. A journal file alone is allowed: it is left by a
 	// restore that was interrupted before it wrote restore.json.
 	for _, name := range append([]string{"genesis/restore.json", "genesis/ports.json", "genesis/keys", "programs"}, layout.DataPaths...) {
-		if fsutil.Exists(r.Layout().Path(name)) {
+		if files.Exists(r.Layout().Path(name)) {
 			return fmt.Errorf("restore: %s is not empty: it contains %s from another installation; "+
 				"choose another --dir, or run mesh-genesis uninstall. Nothing was changed", r.Dir, name)
 		}
@@ -274,7 +274,7 @@ func (r *restorer) writeRestoreState() error {
 			return err
 		}
 	}
-	if fsutil.Exists(r.Layout().PortsFile()) {
+	if files.Exists(r.Layout().PortsFile()) {
 		return nil
 	}
 	if foundation, ok := r.oldInstallation.Files["genesis/foundation"]; ok {

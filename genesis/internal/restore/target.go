@@ -19,6 +19,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/internal/data/restic"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
@@ -101,7 +102,7 @@ func (r *restorer) returnToTargetKey(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	if changed {
-		fmt.Fprintf(r.Out, "      warning: the mesh returns to the target's recovery key %s; to replace it, see docs/operations/backup.md#replace-the-recovery-key\n",
+		fmt.Fprintf(r.Out, "      warning: the mesh returns to the target's recovery key %.24s…; to replace it, see docs/operations/backup.md#replace-the-recovery-key\n",
 			r.target.key.Recipient())
 	}
 	return nil
@@ -247,7 +248,7 @@ func (r *restorer) restoreRepositories(ctx context.Context) error {
 	}
 	for _, entry := range entries {
 		switch from, to := filepath.Join(restored, entry.Name()), filepath.Join(dir, entry.Name()); {
-		case !fsutil.Exists(to):
+		case !files.Exists(to):
 			err = errors.Join(err, os.Rename(from, to))
 		case entry.Name() == gitserve.GoProxy: // it has the installer's modules, but not those that users have published
 			err = errors.Join(err, fsutil.CopyChangedFiles(from, to))

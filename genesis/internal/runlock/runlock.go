@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,7 +20,7 @@ import (
 
 // Acquire takes the installation's exclusive lock and terminates processes left by an earlier run.
 // Closing the returned file releases the lock.
-func Acquire(ctx context.Context, l layout.Layout) (*os.File, error) {
+func Acquire(ctx context.Context, l layout.Layout) (io.Closer, error) {
 	if err := os.MkdirAll(filepath.Dir(l.JournalFile()), 0o700); err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/foundation"
 	"github.com/mesh-control/mesh/internal/pki"
 )
@@ -25,7 +26,7 @@ func Renew(ctx context.Context, dir string, now time.Time, w io.Writer) error {
 		return err
 	}
 	l := layout.Layout{Dir: dir}
-	if !fsutil.Exists(l.KeyFile("ca.pem")) {
+	if !files.Exists(l.KeyFile("ca.pem")) {
 		return fmt.Errorf("renew certificates: there is no installation in %s", dir)
 	}
 	ca, err := keys.RenewCA(l, now)
@@ -38,7 +39,7 @@ func Renew(ctx context.Context, dir string, now time.Time, w io.Writer) error {
 	}
 	var problems []error
 	for _, server := range servers {
-		if !fsutil.Exists(server.file) {
+		if !files.Exists(server.file) {
 			continue // the installation stopped before creating this server
 		}
 		expiry, err := server.renewCertificateIfDue(ctx, l, ca, now)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -50,7 +51,7 @@ func Assemble(ctx context.Context, checkout, bareRepo string, edits ...Edit) (st
 	var programs []mainPackage
 	for _, entry := range entries {
 		dir := filepath.Join("modules", entry.Name())
-		if !entry.IsDir() || !fsutil.Exists(filepath.Join(checkout, dir, "module.json")) {
+		if !entry.IsDir() || !files.Exists(filepath.Join(checkout, dir, "module.json")) {
 			continue
 		}
 		found, err := copyModuleDirectory(checkout, dir, work, edits)
@@ -113,7 +114,7 @@ func copyModuleDirectory(checkout, dir, workTree string, edits []Edit) ([]mainPa
 	var programs []mainPackage
 	for _, artifact := range module.Artifacts {
 		at := filepath.Join(workTree, dir, artifact.Path)
-		if artifact.Kind == schema.KindBundle && artifact.Language == "go" && !fsutil.Exists(filepath.Join(at, "go.mod")) {
+		if artifact.Kind == schema.KindBundle && artifact.Language == "go" && !files.Exists(filepath.Join(at, "go.mod")) {
 			programs = append(programs, mainPackage{artifact.Package, at})
 		}
 	}

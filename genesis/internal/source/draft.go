@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/plugins"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/git"
 )
 
@@ -26,7 +26,7 @@ func NewDraft(ctx context.Context, l layout.Layout) (*Draft, error) {
 		return nil, err
 	}
 	d := &Draft{installation: l, private: layout.Layout{Dir: dir}}
-	if !fsutil.Exists(l.SourceDir() + "/HEAD") {
+	if !files.Exists(l.SourceDir() + "/HEAD") {
 		return d, nil
 	}
 	d.installed, err = copyRepository(ctx, d.private, l.SourceDir())

@@ -9,13 +9,13 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 // commitTree commits the files in workTree to the main branch of bareRepo. A new repository is created under
 // a temporary name and then renamed, because git can neither use nor reinitialise a half-created repository.
 func commitTree(ctx context.Context, workTree, bareRepo, commitDate, subject string) (string, error) {
-	if fsutil.Exists(filepath.Join(bareRepo, "HEAD")) {
+	if files.Exists(filepath.Join(bareRepo, "HEAD")) {
 		return commitToRepository(ctx, workTree, bareRepo, commitDate, subject)
 	}
 	part := bareRepo + ".part"

@@ -9,14 +9,14 @@ import (
 	"regexp"
 
 	"github.com/mesh-control/mesh/builder/clone"
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
+	"github.com/mesh-control/mesh/internal/files"
 )
 
 var mainWithArguments = regexp.MustCompile(`\bMain\(\s*[^)\s]`)
 
 // HasPlugins reports whether the controller in a repository from [Assemble] passes plugins to controller.Main.
 func HasPlugins(ctx context.Context, repository string) (bool, error) {
-	if !fsutil.Exists(repository) {
+	if !files.Exists(repository) {
 		return false, nil
 	}
 	repository, err := filepath.Abs(repository)

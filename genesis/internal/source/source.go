@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/catalogue/source/gitserve"
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
@@ -27,7 +28,7 @@ func RequiredTools(location string) []string {
 	switch {
 	case strings.Contains(location, "://"):
 		return []string{"git"}
-	case fsutil.Exists(filepath.Join(location, "go.mod")):
+	case files.Exists(filepath.Join(location, "go.mod")):
 		return []string{"git", "go"}
 	}
 	return nil
@@ -50,7 +51,7 @@ func Import(ctx context.Context, l layout.Layout, location string, edits ...Edit
 // checkout, [Assemble] creates the repository from it. Otherwise location must be the output of an earlier
 // Assemble, and is copied.
 func importLocalSource(ctx context.Context, l layout.Layout, location string, edits []Edit) (commit string, err error) {
-	if fsutil.Exists(filepath.Join(location, "go.mod")) {
+	if files.Exists(filepath.Join(location, "go.mod")) {
 		if err := CheckGo(ctx, location); err != nil {
 			return "", fmt.Errorf("import a checkout of Mesh: %w; %s", err, RemedyGo)
 		}
@@ -85,7 +86,7 @@ func copyRepository(ctx context.Context, l layout.Layout, bareRepo string) (stri
 	for name, text := range map[string]string{
 		"HEAD": "ref: refs/heads/main\n", "config": "[core]\n\trepositoryformatversion = 0\n\tbare = true\n",
 	} {
-		if !fsutil.Exists(filepath.Join(to, name)) {
+		if !files.Exists(filepath.Join(to, name)) {
 			if err := os.WriteFile(filepath.Join(to, name), []byte(text), 0o644); err != nil {
 				return "", err
 			}

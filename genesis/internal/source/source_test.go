@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
@@ -82,8 +82,8 @@ func TestCommitTreeReplacesPartialRepository(t *testing.T) {
 		t.Fatal(err)
 	}
 	head, err := runGit(t.Context(), bare, "rev-parse", "refs/heads/main")
-	if err != nil || head != commit || fsutil.Exists(bare+".part") {
-		t.Errorf("head = %q, want %s; .part exists = %t, want false; err = %v", head, commit, fsutil.Exists(bare+".part"), err)
+	if err != nil || head != commit || files.Exists(bare+".part") {
+		t.Errorf("head = %q, want %s; .part exists = %t, want false; err = %v", head, commit, files.Exists(bare+".part"), err)
 	}
 	if again, err := commitTree(t.Context(), work, bare, "2026-01-02T00:00:00Z", "Source"); err != nil || again != commit {
 		t.Errorf("unchanged tree: commit = %s, want %s; err = %v", again, commit, err)

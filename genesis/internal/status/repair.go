@@ -1,8 +1,8 @@
 package status
 
 import (
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/network/lostaddress"
 )
 
@@ -11,11 +11,11 @@ func repairAdvice(l layout.Layout, address string) string {
 	remedy := "; run mesh-genesis repair --dir " + l.Dir
 	switch {
 	case !l.HandedOver():
-	case fsutil.Exists(l.AddressChangeFile()):
+	case files.Exists(l.AddressChangeFile()):
 		return "a change of address is unfinished" + remedy
 	case lostaddress.IsLost(address):
 		return "this machine has lost the mesh's address " + address + remedy
-	case !fsutil.Exists(l.OperatorFile()):
+	case !files.Exists(l.OperatorFile()):
 		return l.OperatorFile() + " is missing" + remedy
 	}
 	return ""

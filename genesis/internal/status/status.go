@@ -14,11 +14,11 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/localnode"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -42,7 +42,7 @@ func Print(ctx context.Context, dir string, installPhases, restorePhases []strin
 		return err
 	}
 	phases, verb := installPhases, "install"
-	if fsutil.Exists(l.RestoreStateFile()) {
+	if files.Exists(l.RestoreStateFile()) {
 		phases = restorePhases
 		if !l.HandedOver() {
 			verb = "restore"
@@ -153,7 +153,7 @@ func printURLAndPaths(out io.Writer, l layout.Layout, config host.Config) {
 		{"host's log", l.Host().LogFile()},
 		{"journal", l.JournalFile()},
 	} {
-		if fsutil.Exists(place[1]) {
+		if files.Exists(place[1]) {
 			fmt.Fprintf(out, "%-13s %s\n", place[0], place[1])
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
 	"github.com/mesh-control/mesh/genesis/internal/runlock"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/systemd"
 )
@@ -29,7 +30,7 @@ func Run(ctx context.Context, dir string, keepData bool, out io.Writer) error {
 		return err
 	}
 	l := layout.Layout{Dir: dir}
-	if !fsutil.Exists(l.JournalFile()) {
+	if !files.Exists(l.JournalFile()) {
 		fmt.Fprintf(out, "there is no installation in %s; nothing to do\n", dir)
 		return nil
 	}
@@ -60,7 +61,7 @@ func Run(ctx context.Context, dir string, keepData bool, out io.Writer) error {
 // tearDownNode stops the host and its resources, and removes the node's images and caches from the engine.
 func tearDownNode(ctx context.Context, l layout.Layout, out io.Writer, keepData bool) error {
 	hostLayout := l.Host()
-	if !fsutil.Exists(hostLayout.ConfigFile()) {
+	if !files.Exists(hostLayout.ConfigFile()) {
 		return nil // the host was never configured
 	}
 	config, err := host.LoadConfig(hostLayout.ConfigFile())

@@ -7,8 +7,8 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/plugins"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
@@ -47,7 +47,7 @@ func (u *Upgrader) importPackagedBuilds(ctx context.Context, modules []string) (
 	}
 	build := u.release.NewBuild(store)
 	build.Builder, build.SigningKey = reconcile.UpgradeBuilder, private
-	if fsutil.Exists(u.in.Layout().Path(plugins.File)) {
+	if files.Exists(u.in.Layout().Path(plugins.File)) {
 		release, err := u.release.DraftWithoutPlugins(ctx)
 		if err != nil {
 			return nil, err

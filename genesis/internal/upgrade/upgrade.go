@@ -11,13 +11,13 @@ import (
 	"runtime"
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
-	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/initbuild"
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
 	"github.com/mesh-control/mesh/genesis/internal/rollout"
 	"github.com/mesh-control/mesh/genesis/internal/source"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/registry"
 )
@@ -94,7 +94,7 @@ func (u *Upgrader) Apply(ctx context.Context, all bool) error {
 
 // CheckCLIIsInstalled checks that the release has the program mesh.
 func (u *Upgrader) CheckCLIIsInstalled() error {
-	if cli := u.release.ProgramFile("mesh"); !fsutil.Exists(cli) {
+	if cli := u.release.ProgramFile("mesh"); !files.Exists(cli) {
 		return fmt.Errorf("%s is missing: install the package mesh of the same release, or run make build", cli)
 	}
 	return nil

@@ -5,14 +5,13 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/url"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/input"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -288,17 +287,6 @@ func readCA(path string) (string, error) {
 const maxFileSize = 32 << 10
 
 func readSmallFile(path string) (string, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, maxFileSize+1))
-	if err != nil {
-		return "", err
-	}
-	if len(text) > maxFileSize {
-		return "", fmt.Errorf("%s is larger than %d KiB", path, maxFileSize>>10)
-	}
-	return string(text), nil
+	text, err := input.ReadFile(path, maxFileSize)
+	return string(text), err
 }

@@ -65,7 +65,7 @@ func TestApplyRejectsBadOptions(t *testing.T) {
 		"--database-password-file is missing": {Database: "postgres://mesh@a/mesh"},
 		"--database is missing":               {DatabasePasswordFile: password},
 		"one line of text":                    {Database: "postgres://mesh@a/mesh", DatabasePasswordFile: writeFile(t, "\n")},
-		"larger than 32 KiB":                  {Database: "postgres://mesh@a/mesh", DatabasePasswordFile: writeFile(t, strings.Repeat("x", 40<<10))},
+		"at most 32768 are read":              {Database: "postgres://mesh@a/mesh", DatabasePasswordFile: writeFile(t, strings.Repeat("x", 40<<10))},
 		"implies sslmode=verify-full":         {Database: "postgres://mesh@a/mesh?sslmode=prefer", DatabasePasswordFile: password, DatabaseCA: "system"},
 		"--broker: expected a URL":            {Broker: "amqp://admin@a", BrokerPasswordFile: password},
 		"only the virtual host /":             {Broker: "amqps://admin@a/other", BrokerPasswordFile: password},

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/programs/provider"
 	"github.com/mesh-control/mesh/internal/programs/provider/grants"
 )
@@ -49,7 +50,7 @@ func serverCommand(ctx context.Context, program, directory string, args ...strin
 
 // initialise creates the server's directory atomically, unless it exists.
 func (s *server) initialise(ctx context.Context) error {
-	if provider.Exists(s.serverDirectory()) {
+	if files.Exists(s.serverDirectory()) {
 		return nil
 	}
 	partial := s.serverDirectory() + ".partial"

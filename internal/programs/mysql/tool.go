@@ -28,7 +28,7 @@ func (t tool) path(r provider.Restore, name string) string {
 	return filepath.Join(t.data, "restores", r.ID, name)
 }
 
-func (t tool) has(r provider.Restore, name string) bool { return provider.Exists(t.path(r, name)) }
+func (t tool) has(r provider.Restore, name string) bool { return files.Exists(t.path(r, name)) }
 
 func (t tool) mark(r provider.Restore, name string) error {
 	return files.Write(t.path(r, name), nil, 0o600, files.KeepOwner)

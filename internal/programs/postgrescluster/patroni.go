@@ -11,7 +11,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/mesh-control/mesh/internal/programs/provider"
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
 )
 
@@ -46,7 +46,7 @@ type patroni struct {
 func (p *patroni) dataDirectory() string { return filepath.Join(p.directory, "data") }
 
 func (p *patroni) hasData() bool {
-	return provider.Exists(filepath.Join(p.dataDirectory(), "PG_VERSION"))
+	return files.Exists(filepath.Join(p.dataDirectory(), "PG_VERSION"))
 }
 
 // sharedConfig is the part of the configuration that Patroni reads only from etcd. A failover takes ttl and a few seconds; Patroni 3.2

@@ -27,12 +27,6 @@ func Lock(name string) (*os.File, error) {
 	return file, nil
 }
 
-// Exists reports whether a file or directory exists.
-func Exists(name string) bool {
-	_, err := os.Lstat(name)
-	return err == nil
-}
-
 // Rename renames a file or directory, and flushes the change to disk.
 func Rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {

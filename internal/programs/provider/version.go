@@ -29,7 +29,7 @@ const ConvertProgram = "/upgrade/convert"
 // [VersionFile] cannot open that, so a rollback to one of them fails before its server touches converted data.
 func ExcludeEarlierReleases(data string) error {
 	lock := filepath.Join(data, LockFile)
-	if !Exists(lock) {
+	if !files.Exists(lock) {
 		return nil
 	}
 	if err := os.Remove(lock); err != nil {
@@ -47,7 +47,7 @@ func ListDatabases(data string) ([]string, error) {
 
 // finishConversion carries out a pending change of the server's version.
 func finishConversion(ctx context.Context, data string) error {
-	if !Exists(ConvertProgram) {
+	if !files.Exists(ConvertProgram) {
 		return nil
 	}
 	lock, err := Lock(filepath.Join(data, LockFile))

@@ -91,14 +91,14 @@ func (t tool) Swap(ctx context.Context, r provider.Restore) error {
 	switch {
 	case err != nil:
 		return err
-	case provider.Exists(d.path(staged(r))):
-	case provider.Exists(d.path(replaced(r))):
+	case files.Exists(d.path(staged(r))):
+	case files.Exists(d.path(replaced(r))):
 		return nil
 	default:
 		return errors.New("no dump has been staged")
 	}
 	return d.whileStopped(ctx, func() error {
-		if !provider.Exists(d.path(replaced(r))) {
+		if !files.Exists(d.path(replaced(r))) {
 			if err := errors.Join(d.createPrivateDirectory(d.path("live")), provider.Rename(d.path("live"), d.path(replaced(r)))); err != nil {
 				return err
 			}
@@ -114,7 +114,7 @@ func (t tool) Commit(_ context.Context, r provider.Restore) error {
 
 // discard renames a directory before it deletes it, so that an interruption leaves no part of it under its name.
 func discard(dir string) error {
-	if provider.Exists(dir) {
+	if files.Exists(dir) {
 		if err := errors.Join(os.RemoveAll(dir+".deleted"), provider.Rename(dir, dir+".deleted")); err != nil {
 			return err
 		}
@@ -124,13 +124,13 @@ func discard(dir string) error {
 
 func (t tool) Revert(ctx context.Context, r provider.Restore, keep string) (string, error) {
 	d, kept := database{data: t.data, name: r.Database}, filepath.Join(t.data, "kept", keep)
-	if provider.Exists(d.path(replaced(r))) {
+	if files.Exists(d.path(replaced(r))) {
 		d, err := openDatabase(t.data, r.Database)
 		if err != nil {
 			return "", err
 		}
 		err = d.whileStopped(ctx, func() (err error) {
-			if keep != "" && provider.Exists(d.path("live")) {
+			if keep != "" && files.Exists(d.path("live")) {
 				err = errors.Join(os.MkdirAll(filepath.Dir(kept), 0o700), provider.Rename(d.path("live"), kept))
 			} else {
 				err = discard(d.path("live"))
@@ -145,7 +145,7 @@ func (t tool) Revert(ctx context.Context, r provider.Restore, keep string) (stri
 		}
 	}
 	err := errors.Join(discard(d.path(staged(r))), os.RemoveAll(d.path(staged(r)+".partial")))
-	if keep == "" || !provider.Exists(kept) {
+	if keep == "" || !files.Exists(kept) {
 		return "", err
 	}
 	return "directory " + kept, err

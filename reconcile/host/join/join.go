@@ -20,6 +20,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/url"
@@ -107,7 +108,7 @@ type Joined struct {
 	// Warnings describes the connections that the machine's own firewall blocks, with remedies. See also [Joined.CheckServerPorts].
 	Warnings string
 
-	lock    *os.File
+	lock    io.Closer
 	client  *apiclient.Client
 	request api.NodeJoinIn
 	token   api.JoinToken
@@ -139,7 +140,7 @@ func Join(ctx context.Context, token api.JoinToken, m Machine) (*Joined, error) 
 	return j, nil
 }
 
-func (m Machine) acquireJoinLock() (*os.File, error) {
+func (m Machine) acquireJoinLock() (io.Closer, error) {
 	if err := os.MkdirAll(m.Layout.State, 0o700); err != nil {
 		return nil, err
 	}
@@ -161,6 +162,10 @@ func (j *Joined) registerNodeAndSaveConfig(ctx context.Context, token api.JoinTo
 	if err != nil {
 		return err
 	}
+	engineAddress := m.chooseContainerEngineAddress(existing)
+	if engineAddress != "" && engine.RefusesLoopback(ctx, engineAddress) {
+		return errorWithRemedy(engine.AllowLoopbackRemedy, "Docker would refuse to pull images from the host's proxy on 127.0.0.1")
+	}
 	identity, err := host.LoadIdentity(m.Layout)
 	if err != nil {
 		return fmt.Errorf("load this machine's keys: %w", err)
@@ -181,7 +186,7 @@ func (j *Joined) registerNodeAndSaveConfig(ctx context.Context, token api.JoinTo
 	if j.Config, err = applyJoinResponse(existing, response, j.request, identity.Sealing); err != nil {
 		return err
 	}
-	j.Config.Engine = m.chooseContainerEngineAddress(existing)
+	j.Config.Engine = engineAddress
 	j.Heard, j.Changed = response.Heard, !reflect.DeepEqual(existing, j.Config)
 	if !j.Changed {
 		return nil

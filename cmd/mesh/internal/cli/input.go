@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/term"
+
+	"github.com/mesh-control/mesh/internal/input"
 )
 
 // MaxSecretBytes limits the size of a user-supplied secret.
@@ -106,19 +108,5 @@ func (a *App) ReadSecretLine(ctx context.Context, file string) (string, error) {
 // ReadSmallFile reads a file of at most 64 KiB within --timeout.
 func (a *App) ReadSmallFile(ctx context.Context, name string) ([]byte, error) {
 	const limit = 64 << 10
-	return ReadWithTimeout(ctx, a, name, func() ([]byte, error) {
-		file, err := os.Open(name)
-		if err != nil {
-			return nil, err
-		}
-		defer file.Close()
-		text, err := io.ReadAll(io.LimitReader(file, limit+1))
-		if err != nil {
-			return nil, err
-		}
-		if len(text) > limit {
-			return nil, fmt.Errorf("%s is larger than %d KiB", name, limit>>10)
-		}
-		return text, nil
-	})
+	return ReadWithTimeout(ctx, a, name, func() ([]byte, error) { return input.ReadFile(name, limit) })
 }

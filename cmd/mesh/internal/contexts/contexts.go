@@ -44,23 +44,18 @@ func (s Store) Path(name string) string { return filepath.Join(string(s), "conte
 
 func (s Store) defaultNameFile() string { return filepath.Join(string(s), "default-context") }
 
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
-}
-
 // Resolve returns the file for a name, for a path, or for "", which means the default. A stored name wins, so that a
 // file in a project's directory cannot redirect a command.
 func (s Store) Resolve(choice string) string {
 	if choice == "" {
 		unnamed := filepath.Join(string(s), "context.json")
 		text, _ := os.ReadFile(s.defaultNameFile()) // there may be no default
-		if name := strings.TrimSpace(string(text)); name != "" && !exists(unnamed) {
+		if name := strings.TrimSpace(string(text)); name != "" && !files.Exists(unnamed) {
 			return s.Path(name)
 		}
 		return unnamed
 	}
-	if CheckName(choice) == nil && exists(s.Path(choice)) {
+	if CheckName(choice) == nil && files.Exists(s.Path(choice)) {
 		return s.Path(choice)
 	}
 	return choice
@@ -126,7 +121,7 @@ func (s Store) Save(name string, file apiclient.ContextFile) error {
 	if err := files.WriteJSON(s.Path(name), file); err != nil {
 		return err
 	}
-	if exists(s.Resolve("")) {
+	if files.Exists(s.Resolve("")) {
 		return nil
 	}
 	return files.Write(s.defaultNameFile(), []byte(name+"\n"), 0o600, files.KeepOwner)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	_ "embed"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -72,7 +71,7 @@ func compileBuildKitBinary(ctx context.Context, arch, outputPath string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	held, err := acquireFileLock(ctx, filepath.Join(dir, "lock"))
+	held, err := lock.Await(ctx, filepath.Join(dir, "lock"))
 	if err != nil {
 		return err
 	}
@@ -95,18 +94,4 @@ func compileBuildKitBinary(ctx context.Context, arch, outputPath string) error {
 		return fmt.Errorf("%w\n%s", err, out[max(0, len(out)-2000):])
 	}
 	return os.Rename(outputPath+".part", outputPath)
-}
-
-func acquireFileLock(ctx context.Context, path string) (*os.File, error) {
-	for {
-		held, err := lock.Exclusive(path)
-		if !errors.Is(err, lock.ErrHeld) {
-			return held, err
-		}
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-time.After(200 * time.Millisecond):
-		}
-	}
 }

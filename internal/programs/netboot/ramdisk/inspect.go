@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -50,7 +51,7 @@ func (m machine) inspect() (api.Hardware, error) {
 		UUID: m.uuid(), Firmware: api.FirmwareBIOS, Interfaces: []api.HardwareInterface{},
 		Model: strings.TrimSpace(m.text("sys/class/dmi/id/sys_vendor") + " " + m.text("sys/class/dmi/id/product_name")),
 	}
-	if exists(m.path("sys/firmware/efi")) {
+	if files.Exists(m.path("sys/firmware/efi")) {
 		h.Firmware = api.FirmwareUEFI
 	}
 	for line := range strings.Lines(readText(m.path("proc/cpuinfo")) + "\n" + readText(m.path("proc/meminfo"))) {
@@ -93,7 +94,7 @@ func (m machine) devices(dir string) (names []string, _ error) {
 		return nil, fmt.Errorf("list the devices: %w", err)
 	}
 	for _, entry := range entries {
-		if exists(m.path(dir, entry.Name(), "device")) {
+		if files.Exists(m.path(dir, entry.Name(), "device")) {
 			names = append(names, entry.Name())
 		}
 	}
@@ -138,9 +139,4 @@ func readHead(disk *os.File) ([]byte, error) {
 func number(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64) // zero means unknown
 	return n
-}
-
-func exists(name string) bool {
-	_, err := os.Stat(name)
-	return err == nil
 }
