@@ -164,7 +164,10 @@ func TestStartCommand(t *testing.T) {
 		want     string // expected entrypoint, joined by "|"; empty if no start command should be found
 	}{
 		"scripts.start":               {Node, script.withFile("index.js", ""), false, "node|serve.js"},
-		"named base keeps main":       {Node, script.withFile("index.js", ""), true, "node|/app/index.js"},
+		"named base, scripts.start":   {Node, script.withFile("index.js", ""), true, "node|serve.js"},
+		"named base, arguments":       {Node, scripts(`"start": "node index.js --safe"`).withFile("index.js", ""), true, "node|index.js|--safe"},
+		"named base, other program":   {Node, script.withFile("index.js", "").withFile(procfile, "web: next start"), true, "next|start"},
+		"named base, only main":       {Node, scripts("").withFile("index.js", ""), true, "node|/app/index.js"},
 		"named base, main is missing": {Node, script, true, "node|serve.js"},
 		"Procfile calls a script":     {Node, script.withFile(procfile, "\ufeffworker: x\r\nweb: yarn start\r\n"), false, "node|serve.js"},
 		"variables":                   {Node, scripts(`"start": "A=1 node serve.js $PORT"`), false, `/bin/sh|-c|A=1 exec node serve.js $PORT "$@"|sh`},
@@ -177,7 +180,8 @@ func TestStartCommand(t *testing.T) {
 		"missing script file":          {Node, scripts(`"start": "node absent.js"`), false, ""},
 		"missing main":                 {Node, files{"package.json": `{"main": "absent.js"}`}, true, ""},
 		"Python Procfile":              {Python, files{procfile: "web: uv run python -m app", mainFile: ""}, false, "python|-m|app"},
-		"named base keeps __main__.py": {Python, files{procfile: "web: gunicorn app:app", mainFile: ""}, true, "python3|/app"},
+		"named base, Python Procfile":  {Python, files{procfile: "web: gunicorn app:app", mainFile: ""}, true, "gunicorn|app:app"},
+		"named base, only __main__.py": {Python, files{mainFile: ""}, true, "python3|/app"},
 		"app.py":                       {Python, files{"app.py": ""}, true, "python3|app.py"},
 		"missing Python file":          {Python, files{procfile: "web: python absent.py"}, false, ""},
 	} {

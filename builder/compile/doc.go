@@ -30,8 +30,7 @@
 //     native code linked against. Static programs run on the layer of package staticbase.
 //   - A static site with a build script is a Node bundle of which only the output is kept. Private files are left out of
 //     the tar, and hashed names are recognised here, where it is known which files were committed.
-//   - The start command depends only on the source. Projects with a "base" and a strict lock file keep the first
-//     release's precedence.
+//   - The start command depends only on the source.
 //
 // # Other base images
 //

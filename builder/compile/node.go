@@ -30,10 +30,9 @@ type nodeProject struct {
 	rootPkg  format.PackageJSON
 	yarnLock archive.Entry // the original yarn.lock; the build may use a copy whose URLs point to the package mirror
 	command  string        // start command, from the Procfile or scripts.start
-	// preferMain takes the entrypoint from "bin" or "main" in package.json, even if there is a Procfile or
-	// scripts.start. This matches older Mesh releases, so that existing projects keep their entrypoint after
-	// an upgrade.
-	preferMain bool
+	// keepsBaseEnvironment leaves the working directory and variables to the bundle's own base image. It never applies if the
+	// container runs the project's start command, which expects the project's directory.
+	keepsBaseEnvironment bool
 }
 
 func planNodeBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
@@ -57,11 +56,6 @@ func planNodeBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 		return generated || strings.Contains(file, "node_modules/") || n.entryFileExists(tree, file)
 	})
 	j.Unclear = start.Unclear
-	if o.Container && !o.OwnStart && n.command != "" && start.WorkingDir == "" && len(start.Entrypoint) == 2 &&
-		path.Join("/app", scriptFileInCommand(n.command)) != start.Entrypoint[1] {
-		j.addWarning(`because the bundle sets "base", it starts %s (if that file exists) instead of %q; set "entrypoint" to choose`,
-			start.Entrypoint[1], n.command)
-	}
 	return j, nil
 }
 

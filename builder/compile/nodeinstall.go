@@ -138,7 +138,7 @@ func (n *nodeProject) addNPMSteps(j *Job, at Place) error {
 		return err
 	}
 	env, unlocked, builds := n.npmEnvironment(at), j.NeedsSandbox != nil, n.buildDirectories()
-	n.preferMain = !n.usesDefaultBaseImage() && !unlocked && n.Dir == ""
+	n.keepsBaseEnvironment = !n.usesDefaultBaseImage() && !unlocked && n.Dir == "" && (n.OwnStart || n.command == "")
 	development := len(builds) > 0 || n.needsDevDependencies() || (n.Sandbox && n.hasInstallScript())
 	inputs := n.installInputs()
 	if n.needsDependencyInstall() {

@@ -29,11 +29,7 @@ func (n *nodeProject) needsDevDependencies() bool {
 	if n.Container && (loadsTypeScript || slices.ContainsFunc(n.Entrypoints, n.mayRunDevPackage)) {
 		return true
 	}
-	main, _ := nodeMainFile(n.pkg)
-	if startsMain := n.preferMain && n.entryFileExists(n.tree, main); startsMain || !n.Container || n.OwnStart {
-		return false
-	}
-	return n.mayRunDevPackage(n.command)
+	return n.Container && !n.OwnStart && n.mayRunDevPackage(n.command)
 }
 
 func (n *nodeProject) mayRunDevPackage(command string) bool {
@@ -71,7 +67,7 @@ func (n *nodeProject) chooseEntrypoint(exists func(file string) bool) Product {
 	if hasMain {
 		p.Entrypoint = []string{"node", path.Join(dir, main)}
 	}
-	if n.preferMain && (hasMain || n.OwnStart) {
+	if n.keepsBaseEnvironment && (hasMain || n.OwnStart) {
 		return p
 	}
 	p.WorkingDir, p.Env = dir, []string{"NODE_ENV=production", "npm_package_name=" + n.pkg.Name}

@@ -62,7 +62,7 @@ func planPythonBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	if err := p.loadDependencies(j, at); err != nil {
 		return nil, err
 	}
-	product, err := p.arrangeProjectFiles(j)
+	product, err := p.arrangeProjectFiles()
 	if err != nil {
 		return nil, err
 	}

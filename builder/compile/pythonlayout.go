@@ -24,19 +24,16 @@ const pythonShebang = "#!/usr/bin/env python3\n"
 // arrangeProjectFiles returns the project's files as they will appear in the bundle, and the start command.
 // It normally keeps the project's directory layout.
 //
-// If the bundle runs outside a container, the files are rearranged so that `python3 DIR` starts it. Some
-// container bundles with their own base image also get that layout, for compatibility with older Mesh
-// releases.
-func (p *pythonProject) arrangeProjectFiles(j *Job) (Product, error) {
+// If the bundle runs outside a container, the files are rearranged so that `python3 DIR` starts it. A container
+// bundle with its own base image and a plain lock also gets that layout, unless it runs the Procfile's command.
+func (p *pythonProject) arrangeProjectFiles() (Product, error) {
 	projectFiles := maps.Clone(p.src)
 	maps.DeleteFunc(projectFiles, func(name string, _ archive.Entry) bool { return strings.HasPrefix(name, wheels+"/") })
 	plainLock := p.unhashed == nil && !strings.HasPrefix(p.hashed, generatedDirectory)
-	if !p.Container || (p.OwnBase && plainLock) {
+	runsProcfile := !p.OwnStart && procfileCommand(projectFiles) != ""
+	if !p.Container || (p.OwnBase && plainLock && !runsProcfile) {
 		product, err := p.layOutAsRunnableDirectory(maps.Clone(projectFiles))
 		if err != nil || !p.Container || p.OwnStart || product.Unclear == "" {
-			if command := procfileCommand(projectFiles); p.Container && !p.OwnStart && command != "" {
-				j.addWarning(`because the bundle sets "base", it starts %s instead of %q; set "entrypoint" to choose`, mainFile, command)
-			}
 			p.zipapp = true
 			return product, err
 		}
