@@ -56,7 +56,7 @@ func (n Network) toBuildKitNetwork() (*buildkit.Network, error) {
 	set(n.NoProxy, "NO_PROXY", "no_proxy")
 	set(n.GoPrivate, "GOPRIVATE")
 	set(n.Mirrors[compile.Go], "GOPROXY")
-	set(strings.TrimSuffix(n.Mirrors[compile.Node], "/"), "npm_config_registry", "YARN_NPM_REGISTRY_SERVER", "COREPACK_NPM_REGISTRY")
+	set(strings.TrimSuffix(n.Mirrors[compile.Node], "/"), "npm_config_registry", "pnpm_config_registry", "YARN_NPM_REGISTRY_SERVER", "COREPACK_NPM_REGISTRY")
 	set(n.Mirrors[compile.Python], "PIP_INDEX_URL", "UV_DEFAULT_INDEX")
 	// pip and Yarn refuse a plain HTTP mirror unless its host name is explicitly allowed.
 	set(plainHTTPHost(n.Mirrors[compile.Python]), "PIP_TRUSTED_HOST")

@@ -33,3 +33,17 @@ func TestOnlyPlainHTTPMirrorsAreTrustedHosts(t *testing.T) {
 		}
 	}
 }
+
+func TestMirrorReachesEveryReleaseOfPnpm(t *testing.T) {
+	t.Parallel()
+	const mirror = "https://mirror.test/npm"
+	settings, err := Network{Mirrors: map[string]string{compile.Node: mirror}}.toBuildKitNetwork()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"npm_config_registry", "pnpm_config_registry"} {
+		if got := settings.Env[name]; got != mirror {
+			t.Errorf("%s = %q, want %q", name, got, mirror)
+		}
+	}
+}

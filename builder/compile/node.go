@@ -2,6 +2,8 @@ package compile
 
 import (
 	"cmp"
+	"encoding/json"
+	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -42,6 +44,9 @@ func planNodeBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	}
 	engines, _ := n.pkg.Engines.(map[string]any)
 	wanted, _ := engines["node"].(string)
+	if err := n.removeManagerRequirement(tree); err != nil {
+		return nil, err
+	}
 	j := &Job{Finish: n.assembleNodeBundle, MinSeries: minimumInterpreterVersion(Node, wanted)}
 	if err := n.addInstallAndBuildSteps(j, at); err != nil {
 		return nil, err
@@ -103,6 +108,41 @@ func loadNodeProject(tree sourceFiles, o Options) (*nodeProject, error) {
 	return n, nil
 }
 
+// removeManagerRequirement removes devEngines.packageManager from the project's manifests, unless it names npm. npm refuses
+// to run in such a project, and both the build and the image run scripts with npm.
+func (n *nodeProject) removeManagerRequirement(files sourceFiles) error {
+	for dir, pkg := range map[string]format.PackageJSON{n.root: n.rootPkg, path.Clean(n.Dir): n.pkg} {
+		managers := format.Tables(format.Lookup(pkg.DevEngines, "packageManager"))
+		if len(managers) == 0 || managers[0]["name"] == "npm" {
+			continue
+		}
+		name := path.Join(dir, "package.json")
+		var fields map[string]json.RawMessage // retains the order within "exports", which matters
+		if err := readRequiredJSONFile(files, name, &fields); err != nil {
+			return err
+		}
+		var engines map[string]json.RawMessage
+		if json.Unmarshal(fields["devEngines"], &engines) != nil {
+			continue // a build script has removed it
+		}
+		delete(engines, "packageManager")
+		edited := map[string]any{}
+		for key, value := range fields {
+			edited[key] = value
+		}
+		edited["devEngines"] = engines
+		var text strings.Builder
+		encoder := json.NewEncoder(&text)
+		encoder.SetEscapeHTML(false)
+		encoder.SetIndent("", "  ")
+		if err := encoder.Encode(edited); err != nil {
+			return fmt.Errorf("encode %s: %w", name, err)
+		}
+		files.addFile(name, text.String())
+	}
+	return nil
+}
+
 func (n *nodeProject) hasFileInWorkspaceRoot(name string) bool {
 	return n.tree.hasFile(path.Join(n.root, name))
 }
@@ -133,6 +173,9 @@ func (n *nodeProject) assembleNodeBundle(collected []archive.Entry) (Product, er
 	maps.DeleteFunc(app, func(name string, _ archive.Entry) bool { return isPackageManagerStateFile(name) })
 	if len(n.Private) > 0 { // the compiler's cache can hold the environment
 		maps.DeleteFunc(app, func(name string, _ archive.Entry) bool { return strings.Contains(name, ".next/cache/") })
+	}
+	if err := n.removeManagerRequirement(app); err != nil { // a job without steps gets the committed files
+		return Product{}, err
 	}
 	if n.yarnLock.Name != "" {
 		app[n.yarnLock.Name] = n.yarnLock

@@ -24,9 +24,9 @@ const (
 var nodeLockFiles = []string{"npm-shrinkwrap.json", "package-lock.json", pnpmLock, yarnLock, "bun.lock", "bun.lockb"}
 
 // detectPackageManager infers the project's package manager from its lock file. If the project has no lock
-// file, or has both a pnpm and a Yarn lock file, it consults the "packageManager" field of package.json.
+// file, or has both a pnpm and a Yarn lock file, it uses the one that package.json names.
 func (n *nodeProject) detectPackageManager() string {
-	named, _, _ := strings.Cut(n.rootPkg.PackageManager, "@")
+	named, _ := n.rootPkg.Manager()
 	switch {
 	case n.hasNPMLock() || !n.needsDependencyInstall():
 		return "npm"
@@ -211,17 +211,12 @@ type packageManager struct {
 	env            []string
 }
 
-var (
-	managerVersion  = regexp.MustCompile(`^(\w+)@(\d+\.\d+\.\d+[\w.-]*)`)
-	pnpmLockVersion = regexp.MustCompile(`(?m)^lockfileVersion:\s*['"]?(\d+)`)
-	yarnLockVersion = regexp.MustCompile(`(?m)^__metadata:\s+version:\s*(\d+)`)
-)
+var yarnLockVersion = regexp.MustCompile(`(?m)^__metadata:\s+version:\s*(\d+)`)
 
-// pinnedPackageManagerVersion returns the version that "packageManager" in package.json sets for the named
-// tool, or "".
-func (n *nodeProject) pinnedPackageManagerVersion(name string) string {
-	if m := managerVersion.FindStringSubmatch(n.rootPkg.PackageManager); m != nil && m[1] == name {
-		return m[2]
+// declaredManagerVersion returns the version or range that package.json sets for the named package manager, or "".
+func (n *nodeProject) declaredManagerVersion(name string) string {
+	if named, version := n.rootPkg.Manager(); named == name {
+		return version
 	}
 	return ""
 }
@@ -231,13 +226,17 @@ func (n *nodeProject) configurePnpm(lock []byte, at Place) packageManager {
 	if n.hasFileInWorkspaceRoot(pnpmWorkspace) {
 		version = "10" // the first pnpm version that reads settings from pnpm-workspace.yaml
 	}
-	if m := pnpmLockVersion.FindSubmatch(lock); m != nil {
-		version = cmp.Or(map[string]string{"5": "7", "6": "8"}[string(m[1])], version)
-	}
 	m := packageManager{
-		spec:    "pnpm@" + cmp.Or(n.pinnedPackageManagerVersion("pnpm"), version),
-		install: []string{"pnpm", "install", "--prod=false"}, frozen: "--frozen-lockfile",
-		env: []string{"npm_config_store_dir=" + at.Cache("npm") + "/pnpm", "npm_config_package_import_method=copy", "npm_config_confirm_modules_purge=false"},
+		spec: "pnpm@" + buildrules.PnpmVersion(n.declaredManagerVersion("pnpm"), string(lock), version),
+		// pnpm 12.0 to 12.3 refuse --prod=false.
+		install: []string{"pnpm", "install", "--config.production=false"}, frozen: "--frozen-lockfile",
+	}
+	settings := []string{"store_dir=" + at.Cache("npm") + "/pnpm", "package_import_method=copy", "confirm_modules_purge=false"}
+	if at.Proxy != "" {
+		settings = append(settings, "registry="+at.Proxy)
+	}
+	for _, setting := range settings { // pnpm 11 changed the prefix
+		m.env = append(m.env, "npm_config_"+setting, "pnpm_config_"+setting)
 	}
 	m.prune = []string{"pnpm", "prune", "--prod", "--config.ignore-scripts=true"}
 	if workspace, _ := n.tree.read(path.Join(n.root, pnpmWorkspace)); bytes.Contains(workspace, []byte("packages:")) {
@@ -253,7 +252,9 @@ func (n *nodeProject) configureYarn(lock []byte, at Place) packageManager {
 		// otherwise.
 		version = cmp.Or(map[string]string{"4": "2", "5": "3.1", "6": "3", "8": "4.9"}[string(m[1])], "4")
 	}
-	version = cmp.Or(n.pinnedPackageManagerVersion("yarn"), version)
+	if declared := n.declaredManagerVersion("yarn"); buildrules.IsExactVersion(declared) {
+		version = declared
+	}
 	major, _, _ := strings.Cut(version, ".")
 	if major == "1" {
 		// Yarn 1 downloads from the URLs in yarn.lock and ignores the registry setting, so point those URLs
@@ -316,7 +317,7 @@ func (n *nodeProject) addPnpmOrYarnSteps(j *Job, name string, at Place) error {
 	} else {
 		j.warnUnlockedDependencies("there is no "+file, "run "+name+" install and commit "+file)
 	}
-	env := slices.Concat(n.npmEnvironment(at), m.env)
+	env := mergeEnv(n.npmEnvironment(at), m.env)
 	j.Steps = append(j.Steps,
 		Step{
 			What: "install " + name, Env: n.npmEnvironment(at), Network: true, Secrets: true, Apart: true,

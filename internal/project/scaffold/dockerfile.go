@@ -188,7 +188,8 @@ func (p *project) phpInstructionsWith(assetScript string) ([]string, error) {
 		if node, err = p.installNode(); err != nil {
 			return nil, err
 		}
-		node.after = append(node.after, "RUN npm run "+assetScript+" && rm -rf node_modules")
+		_, manager := newInstaller(p).nodeInstallInstruction()
+		node.after = append(node.after, "RUN "+manager+" run "+assetScript+" && rm -rf node_modules")
 	}
 	composer := newInstaller(p).installComposerPackages()
 	lines = slices.Concat(lines, p.phpExtensionInstructions(), []string{"WORKDIR /var/www/html"},

@@ -56,21 +56,29 @@ const (
 	bunCache = "/root/.bun/install/cache"
 )
 
-// nodeInstallInstruction runs the project's package manager, which npm installs first.
-func (i installer) nodeInstallInstruction() string {
-	switch manager, _, _ := strings.Cut(i.app.readNodePackage().PackageManager, "@"); {
-	case i.app.hasFile("package-lock.json"):
-		return runWithCache("npm ci --include=dev", npmCache)
-	case manager == "pnpm", manager == "yarn":
-		return runWithCache("npm install -g --force corepack && "+manager+" install", npmCache)
-	case i.app.hasFile("pnpm-lock.yaml"):
-		return runWithCache("npm install -g pnpm@10 && pnpm install --frozen-lockfile", npmCache)
-	case i.app.hasFile("yarn.lock"):
-		return runWithCache("npm install -g --force yarn && yarn install --frozen-lockfile", npmCache)
-	case i.usesBun:
-		return runWithCache("npm install -g bun && bun install", npmCache, bunCache)
+// nodeInstallInstruction runs the project's package manager, which npm installs first. It also returns the manager's name.
+func (i installer) nodeInstallInstruction() (instruction, manager string) {
+	pkg := i.app.readNodePackage()
+	named, version := pkg.Manager()
+	if named != "pnpm" {
+		version = ""
 	}
-	return runWithCache("npm install --include=dev", npmCache)
+	pnpm := "npm install -g 'pnpm@" + buildrules.PnpmVersion(version, i.app.readFileStart("pnpm-lock.yaml"), "10") + "' && pnpm install"
+	switch {
+	case i.app.hasFile("package-lock.json"):
+		return runWithCache("npm ci --include=dev", npmCache), "npm"
+	case pkg.PackageManager != "" && (named == "pnpm" || named == "yarn"):
+		return runWithCache("npm install -g --force corepack && "+named+" install", npmCache), named
+	case i.app.hasFile("pnpm-lock.yaml"):
+		return runWithCache(pnpm+" --frozen-lockfile", npmCache), "pnpm"
+	case i.app.hasFile("yarn.lock"):
+		return runWithCache("npm install -g --force yarn && yarn install --frozen-lockfile", npmCache), "yarn"
+	case i.usesBun:
+		return runWithCache("npm install -g bun && bun install", npmCache, bunCache), "bun"
+	case named == "pnpm":
+		return runWithCache(pnpm, npmCache), "pnpm"
+	}
+	return runWithCache("npm install --include=dev", npmCache), "npm"
 }
 
 // installWithNPM installs the packages of package.json, if there is one, on an image with npm.
@@ -78,7 +86,8 @@ func (i installer) installWithNPM(destination string) installation {
 	if !i.app.hasFile("package.json") {
 		return installation{}
 	}
-	return i.installNodePackages(destination, i.nodeInstallInstruction())
+	run, _ := i.nodeInstallInstruction()
+	return i.installNodePackages(destination, run)
 }
 
 // installWithBun installs them on an image with Bun.
