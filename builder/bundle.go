@@ -1,10 +1,8 @@
 package builder
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -83,9 +81,8 @@ func (r *buildRun) compileBundle(ctx context.Context, s plan.Step, b plan.Bundle
 	if err != nil {
 		return compile.Product{}, err
 	}
-	if series := cmp.Or(base.Version, compile.Series(s.Language, r.toolchains[s.Name].version)); b.Job.NeedsNewer(series) {
-		r.logBundleWarnings(s, fmt.Sprintf(`the project requires %s %s or newer, but will run on %s; set "base" to an image with a newer version`,
-			s.Language, b.Job.MinSeries, series))
+	if err := r.checkBaseVersion(s, base.series); err != nil {
+		return compile.Product{}, err
 	}
 	c := toolchain.Compilation{
 		Source: b.Source, Package: s.Artifact.Package, Options: b.Options, Scratch: scratch, Limit: r.maxArtifactSize(),

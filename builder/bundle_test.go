@@ -208,4 +208,9 @@ func TestLongPythonBundleChoosesWheelsForItsBase(t *testing.T) {
 		"wheels/greeting-1.0-cp399-cp399-musllinux_1_2_x86_64.musllinux_1_2_aarch64.whl": native,
 	}
 	r.assertSBOMContains(r.mustBuild(p.commitAsBuildJob(t, "")), fmt.Sprintf("%x", sha256.Sum256([]byte(native))))
+
+	// The project's version must be that of the base, whatever the toolchain has.
+	r.mustBuild(p.withFiles(projectFiles{".python-version": "3.99.1"}).commitAsBuildJob(t, ""))
+	failed := r.mustFail(p.withFiles(projectFiles{".python-version": "3.98"}).commitAsBuildJob(t, ""), schema.OutcomeFailed, builder.ReasonInvalidModule)
+	assertContains(t, "message", failed.Error.Message, "has python 3.99, but the project declares 3.98")
 }

@@ -103,7 +103,8 @@ func (r *buildRun) toolchainImage(ctx context.Context, s plan.Step, platform str
 
 // baseRuntime describes the Node or Python interpreter in a bundle's custom base image.
 type baseRuntime struct {
-	compile.Runtime // a field is set only if the base image's value differs from the build toolchain's
+	compile.Runtime        // a field is set only if the base image's value differs from the build toolchain's
+	series          string // of the interpreter, even if the toolchain has the same; empty if unknown
 	reference       string
 	installer       bool // the base image has pip or npm
 }
@@ -117,6 +118,7 @@ func (r *buildRun) inspectBaseImageRuntime(ctx context.Context, s plan.Step) (fo
 		return found, nil
 	}
 	if c, ok := r.toolchains[s.Name].Toolchain.(*toolchain.Container); ok && c.Image == s.Base {
+		found.series = compile.Series(s.Language, r.toolchains[s.Name].version)
 		return found, nil
 	}
 	if found.reference, err = r.copyBaseImageToRegistry(ctx, s); err != nil {
@@ -142,10 +144,24 @@ func (r *buildRun) inspectBaseImageRuntime(ctx context.Context, s plan.Step) (fo
 			found.Version = cmp.Or(compile.Series(s.Language, version), found.Version)
 		}
 	}
+	found.series = found.Version
 	if found.Version == compile.Series(s.Language, r.toolchains[s.Name].version) {
 		found.Version = ""
 	}
 	return found, nil
+}
+
+// checkBaseVersion refuses a base image whose interpreter the project does not accept. series is empty if it is unknown.
+func (r *buildRun) checkBaseVersion(s plan.Step, series string) error {
+	if series == "" {
+		return nil
+	}
+	tag, allows, err := r.moduleWithClonedFiles().LanguageVersion(s.Name, s.Language)
+	if err != nil || allows(series) || compile.Series(s.Language, tag) == series {
+		return err
+	}
+	return fault.Failed(ReasonInvalidModule, `set "base" to an image with that version, or correct the project's declaration`,
+		"the base image %s has %s %s, but the project declares %s", s.Base, s.Language, series, tag)
 }
 
 func (b baseRuntime) differsFromToolchain() bool { return b.Runtime != compile.Runtime{} }

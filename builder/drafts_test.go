@@ -25,7 +25,7 @@ import (
 
 // webImages holds the settings of the official images that the drafts below use.
 var webImages = map[string]v1.Config{
-	"docker.io/library/php:8.4-apache": {
+	"docker.io/library/php:8.6-apache": {
 		Cmd: []string{"apache2-foreground"}, StopSignal: "SIGWINCH", WorkingDir: "/var/www/html",
 		Env: []string{"PHP_INI_DIR=/usr/local/etc/php", "PHPRC=/usr/local/etc/php", "PHP_INI_SCAN_DIR=:/usr/local/etc/php/conf.d"},
 	},

@@ -1,12 +1,14 @@
 package builder_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"testing"
 
 	"github.com/mesh-control/mesh/builder"
 	"github.com/mesh-control/mesh/builder/compile"
+	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry/registrytest"
@@ -47,6 +49,24 @@ func TestBuildNamesTheGoVersionThatItLacks(t *testing.T) {
 	repo.Commit("a newer Go")
 	failed := r.mustFail(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonNoToolchain)
 	assertContains(t, "message", failed.Error.Message, "go 1.999")
+}
+
+// node20 is a toolchain that only reports its version.
+type node20 struct{ toolchain.Toolchain }
+
+func (node20) Version(context.Context) (string, error) { return "node v20.19.0 npm 10.8.0", nil }
+
+func TestBundleWithoutDefaultVersionRefusesAnotherDeclaredVersion(t *testing.T) {
+	t.Parallel()
+	r := newTestRig(t, "one", registrytest.Start(t))
+	r.Toolchains = map[string]toolchain.Toolchain{compile.Node: node20{}}
+	repo := testenv.Git(t)
+	repo.Write("package.json", "{}")
+	repo.Write(".nvmrc", "22\n")
+	repo.Write("module.json", `{"name": "m", "artifacts": {"prog": {"kind": "bundle", "path": "."}}}`)
+	repo.Commit("a newer Node")
+	failed := r.mustFail(schema.Job{Repository: repo.URL()}, schema.OutcomeFailed, builder.ReasonNoToolchain)
+	assertContains(t, "remedy", failed.Error.Remedy, `"default-version": "22"`)
 }
 
 func TestLongBundleGetsPrivateVariablesAndMustNotContainThem(t *testing.T) {

@@ -60,15 +60,23 @@ func (r *buildRun) chooseToolchain(ctx context.Context, name, language string, o
 	if err != nil {
 		return bundleToolchain{}, err
 	}
-	if !isOfficialImage(r.builder.Toolchains[language], language) || r.module.Artifacts[name].DefaultVersion == "" {
+	a := r.module.Artifacts[name]
+	// Earlier builds of such a bundle ran on the builder's interpreter, so following the project could change its major version.
+	staysOnOwn := a.DefaultVersion == "" && compile.NeedsBase(language)
+	if !isOfficialImage(r.builder.Toolchains[language], language) || a.DefaultVersion == "" {
 		if own.version == "" {
 			if own, err = r.ownToolchain(ctx, language); err != nil {
 				return own, err
 			}
 		}
-		if allows(own.version) {
+		if allows(own.version) || (staysOnOwn && a.Base != "") { // checkBaseVersion checks the base, on which the bundle runs
 			return own, nil
 		}
+		if staysOnOwn {
+			return own, fault.Failed(ReasonNoToolchain, fmt.Sprintf(`to use it, add "default-version": %q to the bundle in module.json`, tag),
+				"bundle %s would be built with the builder's %s, but its project declares %s %s", name, own.version, language, tag)
+		}
+		r.logf(name, "the project does not accept the builder's toolchain-%s (%s): using version %s", language, own.version, tag)
 	}
 	c, contained := r.builder.Toolchains[language].(*toolchain.Container)
 	if !contained {

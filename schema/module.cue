@@ -219,7 +219,8 @@ package schema
 	// Go: the main package, such as `./cmd/shop`. Rust, Node and static: a workspace member's directory. Default: `.`.
 	package?: #InnerPath
 	// Build with the language version that the project declares, as in `.nvmrc`, and prefer this one if it declares none or a
-	// range. Default: the builder's toolchain, unless `go.mod` needs a newer one.
+	// range. Default: the builder's toolchain. If the project declares another version, Go and Rust use that,
+	// and a Node or Python build fails.
 	"default-version"?: =~"^[0-9]{1,4}([.][0-9]{1,4}){0,2}$" @expect("a version such as 24 or 3.13")
 	// Node: leave the commands that migrate a database, such as `prisma migrate deploy`, out of the `build` script. With
 	// `procfile`, the job `release` runs them.

@@ -151,8 +151,6 @@ type Job struct {
 	// problems that are detected before compilation.
 	Unclear  string
 	Warnings []string
-	// MinSeries is the oldest Node or Python version that the project supports, such as "22" or "3.13".
-	MinSeries string
 	// Collect is the directory that contains the output, within [Place.Src] or [Place.Out]. It is empty if no
 	// steps run and the source is used as is.
 	Collect string

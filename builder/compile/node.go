@@ -42,12 +42,10 @@ func planNodeBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	engines, _ := n.pkg.Engines.(map[string]any)
-	wanted, _ := engines["node"].(string)
 	if err := n.removeManagerRequirement(tree); err != nil {
 		return nil, err
 	}
-	j := &Job{Finish: n.assembleNodeBundle, MinSeries: minimumInterpreterVersion(Node, wanted)}
+	j := &Job{Finish: n.assembleNodeBundle}
 	if err := n.addInstallAndBuildSteps(j, at); err != nil {
 		return nil, err
 	}

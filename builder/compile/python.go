@@ -57,8 +57,7 @@ func planPythonBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 		return nil, err
 	}
 	p.offline = p.src.hasDir(wheels)
-	wanted, _ := p.Tool.Poetry.Dependencies["python"].(string)
-	j := &Job{MinSeries: minimumInterpreterVersion(Python, cmp.Or(p.Project.Python, wanted))}
+	j := &Job{}
 	if err := p.loadDependencies(j, at); err != nil {
 		return nil, err
 	}

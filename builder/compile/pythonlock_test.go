@@ -93,13 +93,3 @@ func TestPythonLockBecomesRuntimeRequirements(t *testing.T) {
 		}
 	}
 }
-
-func TestNeedsNewerComparesSeries(t *testing.T) {
-	t.Parallel()
-	for constraint, want := range map[string]bool{">=3.12": true, "<4, >=3.13.1": true, ">=3.9": false, "<3.13": false, "": false} {
-		j := mustPlan(t, Python, files{"pyproject.toml": "[project]\nrequires-python = '" + constraint + "'\n"}, Options{})
-		if got := j.NeedsNewer("3.11"); got != want {
-			t.Errorf("%q: NeedsNewer(3.11) = %t, want %t", constraint, got, want)
-		}
-	}
-}

@@ -2,7 +2,6 @@ package compile
 
 import (
 	"fmt"
-	"go/version"
 	"regexp"
 	"strings"
 )
@@ -30,10 +29,7 @@ func joinToolVersions(lines []string, names ...string) (string, error) {
 	return strings.Join(parts, " "), nil
 }
 
-var (
-	versionNumber = regexp.MustCompile(`(\d+)(\.\d+)?`)
-	lowerBound    = regexp.MustCompile(`(?:^|,)\s*(?:>=|==|~=|\^|~)?\s*v?(\d+(?:\.\d+)?)`)
-)
+var versionNumber = regexp.MustCompile(`(\d+)(\.\d+)?`)
 
 // Series shortens a version to the part that determines binary compatibility: the major version for Node
 // ("22"), and major.minor for other languages ("3.13").
@@ -42,16 +38,4 @@ func Series(language, text string) string {
 		return m[1]
 	}
 	return versionNumber.FindString(text)
-}
-
-// minimumInterpreterVersion returns the lowest version that a range allows, such as "3.12" for ">=3.12,<4",
-// or "" if it finds none.
-func minimumInterpreterVersion(language, constraint string) string {
-	return Series(language, lowerBound.FindString(constraint))
-}
-
-// NeedsNewer reports whether the project requires a newer Node or Python than the given version, such as "22"
-// or "3.13".
-func (j *Job) NeedsNewer(series string) bool {
-	return j.MinSeries != "" && version.Compare("go"+series, "go"+j.MinSeries) < 0
 }

@@ -46,7 +46,7 @@ func TestProposeProjectKeepsTheProgramOnItsRoute(t *testing.T) {
 	if want := map[string]string{"HOST": "0.0.0.0", "KEY": "secret"}; !maps.Equal(p.Config, want) {
 		t.Errorf("config = %v, want %v", p.Config, want)
 	}
-	if want := "package.json: Node 24 (port 3000)"; p.Found != want {
+	if want := "package.json: Node 26 (port 3000)"; p.Found != want {
 		t.Errorf("found = %q, want %q", p.Found, want)
 	}
 }

@@ -31,7 +31,7 @@ func TestLaunchPlanNamesTheVersionThatTheBuilderWillUse(t *testing.T) {
 		"no version":     {"package.json", "{}", "Node 18.20.4 from the builder's toolchain-node"},
 		"wide range":     {"package.json", `{"engines": {"node": ">=18"}}`, "Node 18.20.4 from the builder's toolchain-node"},
 		"newer version":  {"package.json", `{"engines": {"node": "22"}}`, "Node 22 from package.json"},
-		"official image": {"main.py", "", "Python 3.13"},
+		"official image": {"main.py", "", "Python 3.15"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			repo := testenv.Git(t)

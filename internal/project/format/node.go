@@ -10,7 +10,7 @@ import (
 // PackageJSON is a package.json.
 type PackageJSON struct {
 	Name, Main, PackageManager                          string
-	Version, Engines, DevEngines                        any // old packages have other types here than npm documents
+	Version, DevEngines                                 any // old packages have other types here than npm documents
 	Bin, Workspaces                                     json.RawMessage
 	Scripts                                             map[string]string
 	Dependencies, DevDependencies, OptionalDependencies map[string]string

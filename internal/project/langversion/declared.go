@@ -22,9 +22,12 @@ const (
 	Hugo = "hugo"
 )
 
-// Default returns the version for a new module whose project declares none, or "" if the builder decides.
+// Default returns the version for a new module whose project declares none, or "" if the builder decides. The launch stores its
+// choice, so a change here affects no existing module.
 func Default(language string) string {
-	return map[string]string{buildrules.Node: "24", buildrules.Python: "3.13", Ruby: "3.4", PHP: "8.4", Bun: "1", Hugo: "0.164.0"}[language]
+	return map[string]string{
+		buildrules.Node: "26", buildrules.Python: "3.15", buildrules.Rust: "1.101", Ruby: "4.1", PHP: "8.6", Bun: "1", Hugo: "0.164.0",
+	}[language]
 }
 
 // Image returns the official image of a language's version.
@@ -37,7 +40,7 @@ func Image(language, version string) string {
 
 // HasImage reports whether a version was published as an image. Hugo's images start at [OldestHugo].
 func HasImage(language, version string) bool {
-	return language != Hugo || !isOlder(version, OldestHugo)
+	return language != Hugo || !IsOlder(version, OldestHugo)
 }
 
 // OldestHugo is the first release of Hugo with an official image.
@@ -46,10 +49,11 @@ const OldestHugo = "0.132"
 // IsExpired reports whether the image of a version is based on Debian 11 or older, whose support has ended. It knows only the
 // languages whose generated Dockerfiles install Debian packages.
 func IsExpired(language, version string) bool {
-	return isOlder(version, map[string]string{PHP: "8.1", Ruby: "3.1"}[language])
+	return IsOlder(version, map[string]string{PHP: "8.1", Ruby: "3.1"}[language])
 }
 
-func isOlder(version, other string) bool {
+// IsOlder reports whether a version precedes another.
+func IsOlder(version, other string) bool {
 	return slices.Compare(parseVersion(version), parseVersion(other)) < 0
 }
 
@@ -60,15 +64,19 @@ var versionPrefix = regexp.MustCompile(`^(python-|ruby-|extended[_-]|prefix:)`)
 var aliases = map[string]string{
 	"lts/*": "*", "lts": "*", "node": "*", "stable": "*", "latest": "*", "system": "*",
 	"lts/erbium": "12", "lts/fermium": "14", "lts/gallium": "16", "lts/hydrogen": "18", "lts/iron": "20", "lts/jod": "22", "lts/krypton": "24",
+	"lts/lithium": "26",
 }
 
 // Read returns the first declaration in dir or, failing that, in its parents. read takes a relative, slash-separated path, and
 // returns "" for a missing file.
 func Read(language, dir string, read func(name string) string) (Declared, error) {
 	decode := func(name string) string { return textfile.Decode([]byte(read(name))) }
-	declared, err := readDeclaration(language, dir, decode)
+	declared, err := readDeclaration(language, dir, sourcesOf(language), decode)
 	if err != nil {
 		return Declared{}, err
+	}
+	if language == buildrules.Rust && declared.File == "" { // a crate's minimum must not hide the toolchain file of its workspace
+		return readDeclaration(language, dir, []source{{"Cargo.toml", rustVersion}}, decode)
 	}
 	if language != PHP {
 		return declared, nil
@@ -81,9 +89,9 @@ func Read(language, dir string, read func(name string) string) (Declared, error)
 	return declared, nil
 }
 
-func readDeclaration(language, dir string, read func(name string) string) (Declared, error) {
+func readDeclaration(language, dir string, sources []source, read func(name string) string) (Declared, error) {
 	for dir = path.Clean(dir); ; dir = path.Dir(dir) {
-		for _, s := range sourcesOf(language) {
+		for _, s := range sources {
 			file := path.Join(dir, s.file)
 			text, err := s.extract(read(file))
 			if err != nil {

@@ -111,7 +111,7 @@ func (d Declared) Allows(text string) bool {
 }
 
 // finalSeries lists the last release series of each earlier major version, newest first.
-var finalSeries = map[string][]string{PHP: {"7.4", "5.6"}, Ruby: {"2.7"}}
+var finalSeries = map[string][]string{PHP: {"7.4", "5.6"}, Ruby: {"3.4", "2.7"}}
 
 // Choose returns the tag to build with: preferred if the project accepts it, or else the nearest older release series, or else
 // a version that the project names. It returns "" if the declaration contradicts itself.
@@ -125,6 +125,9 @@ func (d Declared) Choose(preferred string) string {
 		seriesLength = 3 // its images have only full versions
 	}
 	for _, newest := range append([]string{preferred}, finalSeries[d.language]...) {
+		if IsOlder(preferred, newest) {
+			continue
+		}
 		candidates = append(candidates, newest)
 		for v := parseVersion(newest); len(v) == seriesLength && v[len(v)-1] >= step; {
 			v[len(v)-1] -= step

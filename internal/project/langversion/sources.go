@@ -162,6 +162,15 @@ func rustToolchain(text string) (string, error) {
 	return versionFile(text)
 }
 
+// rustVersion returns the oldest Rust that a crate or its workspace supports, as a lower bound.
+func rustVersion(text string) (string, error) {
+	version, err := tomlKeys("package.rust-version", "workspace.package.rust-version")(text)
+	if version == "" {
+		return "", err
+	}
+	return ">=" + version, nil
+}
+
 // lockedPHPRanges returns the range of each package in a composer.lock. Composer installs nothing unless PHP is in all of them.
 func lockedPHPRanges(text string) (ranges []versionRange) {
 	var lock format.ComposerLock

@@ -190,7 +190,7 @@ func (p *project) chooseVersion(language string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	version := declared.Choose(cmp.Or(p.preferredVersion, langversion.Default(language)))
+	version := declared.Choose(p.preferredVersion(language))
 	name := languageTitle(language) + " " + version
 	switch {
 	case version == "" && !declared.Allows(""):
@@ -219,6 +219,18 @@ func (p *project) chooseVersion(language string) (string, error) {
 		p.addWarning("a builder with its own toolchain-%s uses that instead of %s; to require it, write %s to .%[1]s-version", language, name, version)
 	}
 	return version, nil
+}
+
+// preferredVersion returns the newest version of a language on which the project's packages can be expected to install.
+func (p *project) preferredVersion(language string) string {
+	version := langversion.ForLockFiles(language, p.top().readFileStart)
+	switch {
+	case language == buildrules.Python:
+		return p.preferredPython(version)
+	case language == langversion.PHP && p.needsRedisExtension():
+		return newestPHPWithRedis
+	}
+	return cmp.Or(version, langversion.Default(language))
 }
 
 func languageTitle(language string) string {

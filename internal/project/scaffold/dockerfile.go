@@ -162,6 +162,9 @@ func (p *project) phpInstructionsWith(assetScript string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := p.checkRedisExtension(); err != nil {
+		return nil, err
+	}
 	port, documentRoot, web := cmp.Or(p.options.Port, p.framework.port, 80), path.Dir(p.findPHPIndex()), p.processes[webProcess].command
 	if m := herokuPHP.FindStringSubmatch(web); m != nil {
 		documentRoot, web, p.procfile.Skip = path.Clean(m[1]), "", []string{webProcess}
@@ -201,18 +204,44 @@ func (p *project) phpInstructionsWith(assetScript string) ([]string, error) {
 	return append(lines, fmt.Sprintf("EXPOSE %d", port)), nil
 }
 
-// phpExtensionInstructions install the database drivers, the extensions that Composer's files name, and pcntl, without which a
-// worker cannot handle its stop signal. Any later commit can add a worker.
-func (p *project) phpExtensionInstructions() []string {
-	if !p.hasFile("composer.json") && len(p.options.Databases) == 0 {
-		return []string{"RUN docker-php-ext-install pcntl"}
-	}
+// phpRequirements returns what composer.json and the locked packages require, by name.
+func (p *project) phpRequirements() map[string]string {
 	var lock format.ComposerLock
 	_ = format.ParseJSON(p.readFileStart("composer.lock"), &lock) // Composer reports an invalid file
 	required := p.readDependencies(langversion.PHP)
 	for _, locked := range lock.Packages {
 		maps.Copy(required, locked.Require)
 	}
+	return required
+}
+
+// newestPHPWithRedis is the last series whose image has pecl. No release of the extension redis compiles on a later one, so another
+// installer would not help.
+const newestPHPWithRedis = "8.5"
+
+func (p *project) needsRedisExtension() bool {
+	return p.phpRequirements()["ext-redis"] != "" || slices.Contains(slices.Concat(p.options.Databases, p.platform.databases), "redis")
+}
+
+// checkRedisExtension refuses a project that needs the extension, and accepts no PHP that can install it.
+func (p *project) checkRedisExtension() error {
+	declared, err := langversion.Read(langversion.PHP, p.member, p.top().readFileStart)
+	if err != nil || !p.needsRedisExtension() {
+		return err
+	}
+	if version := declared.Choose(newestPHPWithRedis); !langversion.IsOlder(version, "8.6") {
+		return fmt.Errorf("%s: the extension redis cannot be installed on PHP %s; allow PHP %s there, or add a Dockerfile", declared.File, version, newestPHPWithRedis)
+	}
+	return nil
+}
+
+// phpExtensionInstructions install the database drivers, the extensions that Composer's files name, and pcntl, without which a
+// worker cannot handle its stop signal. Any later commit can add a worker.
+func (p *project) phpExtensionInstructions() []string {
+	if !p.hasFile("composer.json") && len(p.options.Databases) == 0 {
+		return []string{"RUN docker-php-ext-install pcntl"}
+	}
+	required := p.phpRequirements()
 	packages, install := "unzip", "docker-php-ext-install"
 	for _, name := range slices.Sorted(maps.Keys(phpExtensions)) {
 		if strings.HasPrefix(name, "pdo_") || name == "pcntl" || required["ext-"+name] != "" {
@@ -222,7 +251,7 @@ func (p *project) phpExtensionInstructions() []string {
 	if required["ext-gd"] != "" {
 		install = "docker-php-ext-configure gd --with-jpeg && " + install
 	}
-	if required["ext-redis"] != "" || slices.Contains(slices.Concat(p.options.Databases, p.platform.databases), "redis") {
+	if p.needsRedisExtension() {
 		install += " && pecl install redis && docker-php-ext-enable redis"
 	}
 	return []string{fmt.Sprintf(aptInstall, packages), "RUN " + install}

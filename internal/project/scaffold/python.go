@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/internal/project/buildrules"
+	"github.com/mesh-control/mesh/internal/project/format"
+	"github.com/mesh-control/mesh/internal/project/langversion"
 )
 
 // djangoSettings wraps a project's settings. They are code, so only running them shows where the data and the static files are.
@@ -25,9 +27,25 @@ var (
 	pythonName     = regexp.MustCompile(`^[\w.]+$`)
 	pinnedDjango   = regexp.MustCompile(`^(?:[=~]=|~)?(\d+\.\d+)`)
 	// newestPython holds the newest Python that each older Django supports.
-	newestPython  = variables{"2.2": "3.9", "3.0": "3.9", "3.1": "3.9", "3.2": "3.10", "4.0": "3.10", "4.1": "3.11", "4.2": "3.12", "5.0": "3.12"}
+	newestPython = variables{
+		"2.2": "3.9", "3.0": "3.9", "3.1": "3.9", "3.2": "3.10", "4.0": "3.10", "4.1": "3.11", "4.2": "3.12", "5.0": "3.12",
+		"5.1": "3.13", "5.2": "3.14", "6.0": "3.14",
+	}
 	djangoRelease = regexp.MustCompile(`using Django (\d+\.\d+)`)
 )
+
+// preferredPython limits the version for a project's lock file, which may be empty, to what its requirements and its Django support.
+func (p *project) preferredPython(locked string) string {
+	isPinned := func(r format.Requirement) bool { return strings.HasPrefix(r.Versions, "==") }
+	version := cmp.Or(locked, langversion.Default(buildrules.Python))
+	if locked == "" && slices.ContainsFunc(p.pythonRequirements(), isPinned) {
+		version = langversion.EstablishedPython
+	}
+	if limit := newestPython[p.djangoRelease]; limit != "" && langversion.IsOlder(limit, version) {
+		return limit
+	}
+	return version
+}
 
 func pythonModule(file string) string {
 	return strings.ReplaceAll(strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(file, "src/"), ".py"), "/__init__"), "/", ".")
@@ -69,7 +87,7 @@ func (p *project) prepareDjango() error {
 	if p.ownImage {
 		return nil
 	}
-	p.preferredVersion = newestPython[firstGroup(pinnedDjango, p.pythonRequirement("django").Versions)]
+	p.djangoRelease = firstGroup(pinnedDjango, p.pythonRequirement("django").Versions)
 	manage := cmp.Or(p.glob("manage.py", "src/manage.py")...)
 	module := cmp.Or(pythonName.FindString(p.declaredDjangoSettings()), firstGroup(settingsModule, p.readFileStart(manage)))
 	if manage == "" || module == "" {
@@ -82,7 +100,8 @@ func (p *project) prepareDjango() error {
 	}
 	settings := p.extendDjangoSettings(manage, module)
 	if p.glob("requirements.txt", "pyproject.toml", "setup.py", "Pipfile") == nil {
-		p.generateDjangoRequirements(firstGroup(djangoRelease, settings))
+		p.djangoRelease = firstGroup(djangoRelease, settings)
+		p.generateDjangoRequirements(p.djangoRelease)
 	}
 	if p.processes[webProcess].command == "" {
 		p.framework.start = p.djangoServerCommand(manage)

@@ -124,7 +124,7 @@ type project struct {
 	workingDir              string       // empty if unknown
 	imageUser               string       // of the Dockerfile; empty if unknown
 	startCommand            string
-	preferredVersion        string // of the language, if the framework's release cannot run on the default
+	djangoRelease           string // such as "5.2", if the project is limited to one
 	buildArgs               variables
 	versionArgs, toolStages []string // the first lines of a generated Dockerfile
 
