@@ -57,12 +57,11 @@ func planPythonBuild(tree sourceFiles, o Options, at Place) (*Job, error) {
 		return nil, err
 	}
 	p.offline = p.src.hasDir(wheels)
-	wanted, _ := p.Tool.Poetry.Dependencies["python"].(string)
-	j := &Job{MinSeries: minimumInterpreterVersion(Python, cmp.Or(p.Project.Python, wanted))}
+	j := &Job{}
 	if err := p.loadDependencies(j, at); err != nil {
 		return nil, err
 	}
-	product, err := p.arrangeProjectFiles(j)
+	product, err := p.arrangeProjectFiles()
 	if err != nil {
 		return nil, err
 	}
