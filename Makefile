@@ -95,7 +95,7 @@ test-e2e: deps-test ## Run the part of `make test` that installs a mesh
 	@TIER=e2e scripts/test
 
 .PHONY: test-api
-test-api: ## Check the Go API, commands, routes and migrations against each release
+test-api: ## Check the commands, routes, migrations and example plugin of earlier releases
 	@$(call stages,api)
 
 .PHONY: test-compat

@@ -14,22 +14,18 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/exp/apidiff"
-
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestReleasedGoAPIIsCompatible(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, _, dir string) {
-		released := &apidiff.Module{Path: modulePath, Packages: loadSource(t, dir).public}
-		current := &apidiff.Module{Path: modulePath, Packages: loadSource(t, repositoryRoot(t)).public}
-		for _, change := range apidiff.ModuleChanges(released, current).Changes {
-			if !change.Compatible {
-				t.Error(change.Message)
-			}
-		}
-	})
+// The example uses the Go names that the manual shows. All others may change.
+func TestReleasedPluginCompiles(t *testing.T) {
+	plugin := t.TempDir()
+	must(t, os.CopyFS(plugin, os.DirFS(filepath.Join(testenv.ReleasedCheckout(t, testenv.Version6), "examples/plugin-widgets"))))
+	must(t, os.Remove(filepath.Join(plugin, "go.mod")))
+	mustRun(t, plugin, "go", "mod", "init", "example.org/plugin-widgets")
+	mustRun(t, plugin, "go", "work", "init", ".", repositoryRoot(t))
+	mustRun(t, plugin, "go", "test", "-vet=off", "-exec=true", "./...") // compiles the tests too, and runs none
 }
 
 // assertNothingRemoved checks that the items that list finds in each release are also in this checkout.
@@ -65,7 +61,7 @@ var (
 
 // The test finds the routes outside the API by their http.ServeMux patterns, such as "GET /healthz". Several servers
 // have the same patterns, so it tells them apart by the public package that contains the code. A path that a handler
-// compares itself is covered only if it is an exported constant, and so part of the Go API.
+// compares itself is not covered.
 func TestReleasedHTTPRoutesRemain(t *testing.T) {
 	assertNothingRemoved(t, func(t *testing.T, dir string) (routes []string) {
 		for p, values := range loadSource(t, dir).constants {

@@ -12,7 +12,6 @@ import (
 )
 
 // The exported types include the requests and responses of all API methods, and the documents of package schema.
-// The comparison of the Go API ignores their struct tags.
 func TestReleasedJSONFieldsRemain(t *testing.T) {
 	assertNothingRemoved(t, func(t *testing.T, dir string) (fields []string) {
 		for _, p := range loadSource(t, dir).public {

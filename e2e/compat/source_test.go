@@ -18,29 +18,6 @@ import (
 
 const modulePath = "github.com/mesh-control/mesh"
 
-// movedPackages has the current path of each moved internal package whose types appear in exported declarations.
-// Other modules cannot name these types, so a move does not affect them, but apidiff would report it.
-var movedPackages = map[string]string{
-	"internal/external":                "internal/install/external",
-	"internal/giturl":                  "internal/git/giturl",
-	"internal/issuer":                  "internal/pki/issuer",
-	"internal/provenance":              "internal/build/provenance",
-	"internal/scaffold":                "internal/project/scaffold",
-	"internal/testenv":                 "internal/test/testenv",
-	"internal/tunnel":                  "internal/protocol/stream",
-	"internal/worktree":                "internal/git/worktree",
-	"reconcile/internal/moduleversion": "reconcile/internal/data/moduleversion",
-	"reconcile/internal/splice":        "reconcile/internal/release/splice",
-}
-
-// currentPath returns the import path that a package of any release has in this checkout.
-func currentPath(path string) string {
-	if moved, found := movedPackages[strings.TrimPrefix(path, modulePath+"/")]; found {
-		return modulePath + "/" + moved
-	}
-	return path
-}
-
 // sourceTree holds the type-checked packages of one version of Mesh.
 type sourceTree struct {
 	public []*types.Package // those that other Go modules can import
@@ -108,7 +85,7 @@ func typeCheck(t *testing.T, files *token.FileSet, p *packages.Package) {
 		must(t, err)
 		syntax = append(syntax, file)
 	}
-	p.Types = types.NewPackage(currentPath(p.PkgPath), p.Name)
+	p.Types = types.NewPackage(p.PkgPath, p.Name)
 	if isMesh(p.Types) {
 		p.TypesInfo = &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
 	}

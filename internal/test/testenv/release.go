@@ -16,9 +16,10 @@ const (
 	Version3 = "37aa4c8b"
 	Version4 = "83dabc0a"
 	Version5 = "f2a7af0c"
+	Version6 = "8e15d09e"
 )
 
-// Releases lists the commits of all releases, oldest first.
+// Releases lists the commits of the releases before 0.6, oldest first.
 var Releases = []string{Version1, Version2, Version3, Version4, Version5}
 
 // ReleasedCheckout returns a checkout of a release's commit with the named programs in bin/. The checkout and

@@ -1,7 +1,7 @@
 // Package ports defines the services that built-in extensions provide only to each other.
 //
-// An exported name of a public package must work for ever, and so must extension.Ports. The owner therefore implements one of these
-// interfaces with an unexported type, and registers that as the driver mesh/EXTENSION. The user of a port should require its extension.
+// The owner implements one of these interfaces with an unexported type, and registers that as the driver mesh/EXTENSION.
+// The user of a port should require its extension.
 package ports
 
 import (
