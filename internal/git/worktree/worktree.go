@@ -33,6 +33,7 @@ type Tree struct {
 	dir        string
 	repository repository // nil without git
 	index      map[string]storedFile
+	nested     map[string]*Tree // the submodules and other repositories, by directory
 }
 
 // storedFile is an entry of the index or of a commit.
@@ -85,7 +86,7 @@ func listDirectory(ctx context.Context, given string, ignoreWithoutGit bool) (*T
 }
 
 func list(ctx context.Context, dir string, repository repository, ignoreWithoutGit bool) (*Tree, error) {
-	t := &Tree{Files: map[string]File{}, dir: dir, repository: repository}
+	t := &Tree{Files: map[string]File{}, dir: dir, repository: repository, nested: map[string]*Tree{}}
 	names, err := t.listNames(ctx, ignoreWithoutGit)
 	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return nil, err
@@ -130,10 +131,7 @@ func (t *Tree) addPath(ctx context.Context, name string, trustModes bool) error 
 	var file File
 	switch {
 	case isMissing && stored.isSparse && stored.mode != filemode.Submodule:
-		var content []byte
-		content, err = t.repository.readBlob(ctx, stored.hash)
-		file = Text(string(content))
-		file.Executable, file.Link = stored.mode == filemode.Executable, stored.mode == filemode.Symlink
+		file, err = t.readStored(ctx, stored)
 	case isMissing: // the next commit will not have it
 		return nil
 	case err != nil:
@@ -163,12 +161,22 @@ func (t *Tree) addPath(ctx context.Context, name string, trustModes bool) error 
 	return nil
 }
 
+func (t *Tree) readStored(ctx context.Context, stored storedFile) (File, error) {
+	content, err := t.repository.readBlob(ctx, stored.hash)
+	file := Text(string(content))
+	file.Executable = stored.mode == filemode.Executable
+	file.Link = stored.mode == filemode.Symlink
+	file.Tracked = true
+	return file, err
+}
+
 // addRepository adds the files of a submodule or another nested repository.
 func (t *Tree) addRepository(ctx context.Context, dir string) error {
 	nested, err := List(ctx, filepath.Join(t.dir, dir))
 	if err != nil {
 		return err
 	}
+	t.nested[dir] = nested
 	for name, file := range nested.Files {
 		t.Files[path.Join(dir, name)] = file
 	}

@@ -33,6 +33,7 @@ type Expansion struct {
 	Services  []string             // the IDs of the services' first containers
 	Variables []Variable           // the variables that the project uses, in order
 	Files     []ConfigFile         // the uncommitted files that the project reads
+	EnvFiles  []string             // the files of env_file that the tree has, relative to the module's directory
 	Notes     []Note
 	// AwaitsProtection means that a service has no route because its labels restrict access. One of Notes has the remedy.
 	AwaitsProtection bool

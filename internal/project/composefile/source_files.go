@@ -37,6 +37,7 @@ func (c *containerConverter) expandEnvironment() {
 			s.result.Files = appendUnique(s.result.Files, ConfigFile{Path: relative, Name: prefix, IsEnv: true, Optional: !bool(file.Required)})
 			continue
 		}
+		s.result.EnvFiles = appendUnique(s.result.EnvFiles, relative)
 		for name, value := range sortedByKey(c.readCommittedEnvFile(file)) {
 			env[name] = s.deferValue(deferredValue{expression: schema.ConfigExpression{Name: prefix + name, Operator: "-", Text: value}})
 		}

@@ -67,6 +67,9 @@ func Difference(ctx context.Context, dir, private string, commit api.Commit) (st
 	if !s.tree.InGit() {
 		return "was not uploaded", nil
 	}
+	for name := range s.envEdits {
+		s.files[name] = s.tree.Files[name]
+	}
 	local, err := s.tree.Describe(ctx, s.files)
 	if err != nil {
 		return "", err

@@ -43,10 +43,11 @@ type Snapshot struct {
 	// notSource holds the files that are uploaded, but are not the author's work, such as data.
 	notSource map[string]bool
 	sensitive sensitiveFiles
+	envEdits  map[string]envEdit // by name; files has the committed versions
 }
 
 // List selects the files in dir that git would commit, except for other modules, the file private, and untracked env files,
-// credentials, backups and dumps.
+// credentials, backups and dumps. A tracked env file is as in HEAD.
 func List(ctx context.Context, dir, private string) (*Snapshot, error) {
 	tree, err := worktree.List(ctx, dir)
 	if err != nil {
@@ -55,22 +56,28 @@ func List(ctx context.Context, dir, private string) (*Snapshot, error) {
 	if err := checkIgnoreFiles(tree.Files); err != nil {
 		return nil, err
 	}
-	s := &Snapshot{dir: dir, tree: tree, files: maps.Clone(tree.Files), notSource: map[string]bool{}}
+	s := &Snapshot{dir: dir, tree: tree, files: maps.Clone(tree.Files), notSource: map[string]bool{}, envEdits: map[string]envEdit{}}
 	for _, name := range s.namesOf(private) {
 		delete(s.files, name)
 	}
-	var envFiles, modules []string
+	var envFiles, trackedEnvFiles, modules []string
 	for name, file := range s.files {
 		switch {
 		case name == ".env" && !file.Tracked: // it becomes the config
 		case upload.IsEnvFile(name) && !file.Tracked:
 			envFiles = append(envFiles, name)
+		case upload.IsEnvFile(name):
+			trackedEnvFiles = append(trackedEnvFiles, name)
+			continue
 		case strings.HasSuffix(name, "/"+project.ModuleFile) && definesModule(file):
 			modules = append(modules, name)
 		default:
 			continue
 		}
 		delete(s.files, name)
+	}
+	if err := s.useCommitted(ctx, trackedEnvFiles); err != nil {
+		return nil, err
 	}
 	if s.sensitive, err = findSensitiveFiles(s.files); err != nil {
 		return nil, err
@@ -79,7 +86,7 @@ func List(ctx context.Context, dir, private string) (*Snapshot, error) {
 		delete(s.files, name)
 	}
 	s.note("not uploaded, because a deploy could publish it: %s; if a build needs a dump, add it to git", s.sensitive.describe())
-	s.note("not uploaded, because env files may hold secrets: %s; if a build needs one, add it to git", envFiles)
+	s.note("not uploaded, because env files may hold secrets: %s; if a build needs one, commit it", envFiles)
 	s.note("not uploaded, because a snapshot holds one module: %s", modules)
 	s.note("not uploaded, because the submodule is not checked out: %s; run git submodule update --init --recursive", tree.AbsentSubmodules)
 	return s, nil
@@ -151,8 +158,11 @@ func (s *Snapshot) Prepare(ctx context.Context) error {
 		return err
 	}
 	read := s.recordReads()
-	module, err := s.expandModule(ctx)
+	module, expansion, err := s.expandModule(ctx)
 	if err != nil {
+		return err
+	}
+	if err := s.refuseEnvEdits(ctx, module.Module, expansion); err != nil {
 		return err
 	}
 	s.omitDockerIgnored(module, read)
@@ -189,30 +199,31 @@ func (s *Snapshot) readModule() (*schema.Module, error) {
 	return schema.ParseModule(project.ModuleFile, text)
 }
 
-// expandModule returns the snapshot's module, with the services of its Compose project.
-func (s *Snapshot) expandModule(ctx context.Context) (m plan.Module, err error) {
+// expandModule returns the snapshot's module, with the services of its Compose project, and that project's expansion, if any.
+func (s *Snapshot) expandModule(ctx context.Context) (m plan.Module, _ *composefile.Expansion, err error) {
 	if m.Module, err = s.readModule(); err != nil {
-		return m, err
+		return m, nil, err
 	}
 	if len(m.Inputs) > 0 {
-		return m, errors.New(`a snapshot has only the module's directory, so it cannot have "inputs"; commit and push the module, so that the mesh reads its repository`)
+		return m, nil, errors.New(`a snapshot has only the module's directory, so it cannot have "inputs"; ` +
+			`commit and push the module, so that the mesh reads its repository`)
 	}
 	if m.Files, err = s.Files(); err != nil {
-		return m, err
+		return m, nil, err
 	}
 	if m.Compose == nil {
-		return m, nil
+		return m, nil, nil
 	}
 	source, err := inspect.Rules{Files: m.Files}.Source(ctx, s.dir, m.Module)
 	if err != nil {
-		return m, err
+		return m, nil, err
 	}
 	expansion, err := composefile.Expand(ctx, source.Tree(), "", m.Module)
 	if err != nil {
-		return m, err
+		return m, nil, err
 	}
 	m.Module = expansion.Module
-	return m, nil
+	return m, expansion, nil
 }
 
 // namesIn returns the sorted names of the files at or below a path.

@@ -137,7 +137,7 @@ func TestUntrackedFilesOfAWritableMountAreData(t *testing.T) {
 func TestMountsWithoutGitAreRecordedAndCanBeCorrected(t *testing.T) {
 	t.Parallel()
 	s := listAfter(t, t.TempDir(), mountedProject+`put data/rows; put html/uploads/photo.jpg`)
-	module, err := s.expandModule(t.Context())
+	module, _, err := s.expandModule(t.Context())
 	check(t, err)
 	text, err := s.RecordMounts(module.Module)
 	check(t, err)
