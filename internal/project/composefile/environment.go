@@ -19,6 +19,9 @@ func (c *containerConverter) importEnvironment() {
 			fromShell = append(fromShell, name)
 			continue
 		}
+		if *value == "" {
+			c.refuseEmptyPassword(name)
+		}
 		c.resource.Env[name] = c.referToSecrets(*value)
 		if !c.placeholders.pattern.MatchString(*value) && variableLooksSecret(name, *value) {
 			c.addWarning(c.keyPath("environment."+name), "the value is readable in module.json; consider an own secret and ${secret.NAME}")

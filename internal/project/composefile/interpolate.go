@@ -56,12 +56,14 @@ func howToFix(name string) string {
 }
 
 // deferredValue is a value that is not known before a release. While the project is converted, a placeholder stands for it.
-// One field is set.
+// One of the first four fields is set.
 type deferredValue struct {
 	expression schema.ConfigExpression // its text is not escaped, and may contain placeholders
 	secret     string                  // one of Coolify's generated secrets
 	address    string                  // one of Coolify's addresses
 	supplied   string                  // a variable of compose.env
+
+	lacksDefault bool // the expression was a plain ${NAME}, and the commit has no value for it
 }
 
 func (v deferredValue) name() string { return v.expression.Name + v.secret + v.address + v.supplied }
@@ -75,11 +77,17 @@ func (s *sourceProject) deferValue(value deferredValue) string {
 func (s *sourceProject) forEachPlaceholder(text string, replace func(before string, value deferredValue) string) string {
 	parts := strings.Split(text, s.marker)
 	for i := 1; i < len(parts); i++ {
-		digits, rest, _ := strings.Cut(parts[i], "v")
-		index, _ := strconv.Atoi(digits)
-		parts[i] = replace(parts[i-1], s.deferred[index]) + rest
+		value, rest := s.cutPlaceholder(parts[i])
+		parts[i] = replace(parts[i-1], *value) + rest
 	}
 	return strings.Join(parts, "")
+}
+
+// cutPlaceholder parses the text that follows a marker.
+func (s *sourceProject) cutPlaceholder(text string) (value *deferredValue, rest string) {
+	digits, rest, _ := strings.Cut(text, "v")
+	index, _ := strconv.Atoi(digits)
+	return &s.deferred[index], rest
 }
 
 // show prepares a message for the user.
@@ -183,7 +191,13 @@ func (p *project) interpolateEntry(name, text string, hasValue bool, f field) (v
 		return p.source.deferValue(deferredValue{address: name}), true
 	}
 	if hasValue {
-		return p.interpolate(text, f, use), true
+		value = p.interpolate(text, f, use)
+		x, rest, isVariable := cutVariable(strings.TrimPrefix(text, "$"))
+		isPlain := isVariable && x.Operator+rest == ""
+		if p.source == nil && use == UseRunTime && isPlain && value == "" {
+			p.variables.emptied[name] = x.Name
+		}
+		return value, true
 	}
 	if !configName.MatchString(name) {
 		return "", false
@@ -241,6 +255,7 @@ func (p *project) evaluate(x schema.ConfigExpression, f field, use Use) string {
 		Name: x.Name, Where: f.position(), Use: use, Required: operator == "?" && !set, HasDefault: set || operator == "-" || operator == "+",
 	})
 	f.expanding = append(slices.Clip(f.expanding), x.Name)
+	lacksDefault := x.Operator == "" && value == ""
 	switch {
 	case operator == "+" && set, operator == "-" && !set && use != UseRunTime:
 		return p.interpolate(x.Text, f, use)
@@ -258,7 +273,7 @@ func (p *project) evaluate(x schema.ConfigExpression, f field, use Use) string {
 	default:
 		x.Text = p.interpolate(x.Text, f, use)
 	}
-	return s.deferValue(deferredValue{expression: x})
+	return s.deferValue(deferredValue{expression: x, lacksDefault: lacksDefault})
 }
 
 // replacePlaceholders turns the placeholders in the converted resources into references.

@@ -65,6 +65,7 @@ func (c *converter) convertServiceToContainers(ctx context.Context, s types.Serv
 			container.importEnvFiles()
 		} else {
 			container.expandEnvironment()
+			container.requirePasswords()
 		}
 		container.importLabels()
 		container.importNetworks()

@@ -19,12 +19,15 @@ type variables struct {
 	structural map[string]bool
 	required   []string  // the unset variables that are used as in ${NAME:?}
 	files      []envFile // .env, and then the env files of included projects
+	// emptied holds the variable of each environment entry that is a plain ${NAME} without a value.
+	emptied map[string]string
 }
 
 func (p *project) loadInterpolationVariables(module string) error {
 	v := &p.variables
 	v.values = map[string]string{"PWD": p.dir, "COMPOSE_PROJECT_NAME": module}
 	v.structural = map[string]bool{}
+	v.emptied = map[string]string{}
 	file := filepath.Join(p.dir, ".env")
 	if !p.files.isFile(file) {
 		return nil
