@@ -36,7 +36,7 @@ func layeredIncludes(layers int, withEnvFiles bool) tree {
 func TestImportOfLayeredProjects(t *testing.T) {
 	t.Parallel()
 	const bottom = "services:\n  a0: {image: a:1, volumes: [/data]}\n  b0: {image: a:1, volumes: [/logs]}\n"
-	for _, key := range []string{"depends_on", "links", "volumes_from"} {
+	for _, key := range []string{"depends_on", "links"} {
 		service := "{image: a:1, " + key + ": [a%[2]d, b%[2]d]}\n"
 		result, err := importComposeText(t, bottom+numbered(60, "  a%[1]d: "+service+"  b%[1]d: "+service), nil)
 		must(t, err)
@@ -44,6 +44,9 @@ func TestImportOfLayeredProjects(t *testing.T) {
 			t.Errorf("%s: want %s in %s", key, want, got)
 		}
 	}
+	const borrower = "{image: a:1, volumes_from: [a%[2]d, b%[2]d]}\n"
+	_, err := importComposeText(t, bottom+numbered(60, "  a%[1]d: "+borrower+"  b%[1]d: "+borrower), nil)
+	assertContains(t, fmt.Sprint(err), "services.b60.volumes_from: not supported")
 	for _, withEnvFiles := range []bool{false, true} {
 		result, err := importComposeText(t, "include: [a30/c.yaml]", layeredIncludes(30, withEnvFiles))
 		must(t, err)
