@@ -37,6 +37,18 @@ type BuiltCompose struct {
 	// EnvFiles lists, by container, the name prefixes of the config variables that stand for its env files. The container
 	// gets those variables without the prefix. The empty prefix is .env: all variables that have no other prefix.
 	EnvFiles map[string][]string `json:"env-files,omitempty"`
+	// Guards lists what the project's own proxy restricts, of the containers with routes.
+	Guards []ProxyGuard `json:"guards,omitempty"`
+}
+
+// ProxyGuard describes pages that the labels of a Compose service restrict. A deploy requires that their routes are protected.
+type ProxyGuard struct {
+	Container string   `json:"container"`
+	Source    string   `json:"source"`               // the label or key that restricts them
+	Host      string   `json:"host,omitempty"`       // the host name that it names, if any
+	Path      string   `json:"path"`                 // it covers this path, and those below it
+	OpenHosts []string `json:"open-hosts,omitempty"` // the other host names of the service's labels, to which it does not apply
+	Flags     string   `json:"flags,omitempty"`      // those of mesh route protect for the same restriction, other than --host
 }
 
 // The name prefixes of the config variables that stand for a Compose project's uncommitted files.

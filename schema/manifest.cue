@@ -44,6 +44,16 @@ package schema
 
 #BuiltCompose: {
 	"env-files"?: [string]: [...string]
+	guards?: [...#ProxyGuard]
+}
+
+#ProxyGuard: {
+	container!: string
+	source!:    string
+	host?:      string
+	path!:      string
+	"open-hosts"?: [...string]
+	flags?: string
 }
 
 #Source: {

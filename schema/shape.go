@@ -62,6 +62,7 @@ var nouns = map[reflect.Type]string{
 	reflect.TypeFor[Compose]():         "the compose section",
 	reflect.TypeFor[Procfile]():        "the procfile section",
 	reflect.TypeFor[BuiltCompose]():    "the compose section",
+	reflect.TypeFor[ProxyGuard]():      "a proxy's guard",
 	reflect.TypeFor[Profile]():         "a profile",
 	reflect.TypeFor[BuiltProfile]():    "a profile",
 	reflect.TypeFor[DiskImage]():       "a disk image",

@@ -128,7 +128,7 @@ func (c *composer) composeModule(placed Placed) {
 	resources, blocked := c.buildResources(placed)
 	if len(blocked) == 0 {
 		blocked = slices.Concat(c.owners.findConflicts(name, resources), c.checkIngressPorts(name, resources),
-			c.checkRoutes(name, resources), c.checkProtections(name, resources))
+			c.checkRoutes(name, resources), c.checkProtections(name, resources), c.checkProxyGuards(placed.Assignment))
 	}
 	if len(blocked) == 0 {
 		resources, blocked = c.addCopies(name, resources)

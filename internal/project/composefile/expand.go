@@ -146,6 +146,10 @@ func (c *converter) expandServices(ctx context.Context, module *schema.Module, p
 			s.result.Services = append(s.result.Services, c.serviceResourceID(service.Name))
 		}
 	}
+	s.result.Built.Guards = c.routedGuards()
+	if text, _ := json.Marshal(s.result.Built.Guards); c.size+len(text) > schema.MaxModuleBytes && s.result.Built.Guards != nil { // they can always be encoded
+		c.addError("services", "with the labels that restrict access, the module exceeds %d KiB; split the project", schema.MaxModuleBytes>>10)
+	}
 	c.movePrimaryFirst(c.choosePrimary())
 	c.replacePlaceholders()
 	if len(c.failures)+len(s.errs) == 0 {

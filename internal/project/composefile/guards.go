@@ -46,13 +46,21 @@ func (g guard) isCoveredBy(p inspection.ProtectedPages) bool {
 
 // protectCommand returns the command that gives a module the same protection, or a password if the requirements are unknown.
 func (g guard) protectCommand(module string) string {
-	words := []string{"mesh", "route", "protect", module}
+	command := "mesh route protect " + module
+	if g.pages.Host != "" {
+		command += " --host " + shellQuote(g.pages.Host)
+	}
+	return strings.TrimSpace(command + " " + g.protectFlags())
+}
+
+// protectFlags returns the flags of that command, other than --host.
+func (g guard) protectFlags() string {
+	var words []string
 	addFlag := func(flag, value string) {
 		if value != "" {
 			words = append(words, flag, shellQuote(value))
 		}
 	}
-	addFlag("--host", g.pages.Host)
 	addFlag("--path", strings.TrimSuffix(g.pages.Prefix(), "/"))
 	addFlag("--from", strings.Join(g.from, ","))
 	if address, err := url.Parse(g.auth); err == nil && address.Hostname() != "" {

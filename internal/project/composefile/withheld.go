@@ -162,26 +162,50 @@ func (c *converter) requireProtection(service string, oldRoutes []schema.Route, 
 	}
 }
 
-// reportGuards explains how to protect and route each guarded service. It reports whether one of them has no route.
+// reportGuards explains how to protect and route each guarded service that has no route. It reports whether there is one.
 func (c *converter) reportGuards() (isWithheld bool) {
 	for _, s := range c.services {
-		if !c.isGuarded(s.Name) {
+		if _, decided := c.routes[s.Name]; decided || !c.isGuarded(s.Name) {
 			continue
 		}
-		withheld := c.withheld[s.Name]
+		guards := c.withheld[s.Name].guards
 		var commands []string
-		for _, g := range withheld.guards {
+		for _, g := range guards {
 			commands = appendUnique(commands, g.protectCommand(c.Name))
 		}
-		where, source, protect := "services."+s.Name, withheld.guards[0].source, strings.Join(commands, " && ")
-		if routes, decided := c.routes[s.Name]; len(routes) > 0 {
-			c.addDecision(where, "module.json routes it, so %s does not restrict access; unless mesh route ls shows the protection, run: %s", source, protect)
-		} else if !decided {
-			isWithheld = true
-			c.addDecision(where, "gets no route, because %s restricts access to it; once the module is deployed, run: %s; then %s", source, protect, c.howToRoute(s))
-		}
+		isWithheld = true
+		c.addDecision("services."+s.Name, "gets no route, because %s restricts access to it; once the module is deployed, run: %s; then %s",
+			guards[0].source, strings.Join(commands, " && "), c.howToRoute(s))
 	}
 	return isWithheld
+}
+
+// routedGuards returns the guards of the services that compose.routes routes. Only the controller knows whether those are protected.
+func (c *converter) routedGuards() (all []schema.ProxyGuard) {
+	for _, s := range c.services {
+		if len(c.routes[s.Name]) > 0 && c.isGuarded(s.Name) {
+			all = append(all, c.withheld[s.Name].proxyGuards(c.serviceResourceID(s.Name), c.routes[s.Name])...)
+		}
+	}
+	return all
+}
+
+// proxyGuards returns the guards for the manifest of a container with the given routes.
+func (w *withheldRoutes) proxyGuards(container string, routes []schema.Route) (all []schema.ProxyGuard) {
+	var labelledHosts []string
+	for _, declared := range w.routes {
+		if declared.Host != "" && slices.ContainsFunc(routes, func(r schema.Route) bool { return r.Host == declared.Host }) {
+			labelledHosts = appendUnique(labelledHosts, declared.Host)
+		}
+	}
+	for _, g := range w.guards {
+		built := schema.ProxyGuard{Container: container, Source: g.source, Host: g.pages.Host, Path: g.pages.Prefix(), Flags: g.protectFlags()}
+		if built.Host != "" {
+			built.OpenHosts = slices.DeleteFunc(slices.Clone(labelledHosts), func(host string) bool { return host == built.Host })
+		}
+		all = append(all, built)
+	}
+	return all
 }
 
 func (c *converter) howToRoute(s types.ServiceConfig) string {

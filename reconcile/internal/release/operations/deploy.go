@@ -166,6 +166,9 @@ func (d *deploy) plan(ctx context.Context, r *runner) error {
 	if err := checkEntriesApplied(ctx, r); err != nil {
 		return err
 	}
+	if err := checkPromotedGuards(ctx, r); err != nil {
+		return err
+	}
 	plan, err := d.Change.preview(ctx, r, in)
 	if err != nil {
 		return err
