@@ -11,42 +11,59 @@ import (
 // portSign reports whether a published port seems to speak HTTP.
 type portSign func(types.ServiceConfig, types.ServicePortConfig) bool
 
+// routeGuesser gives routes to the services for which a project specifies none.
+type routeGuesser struct {
+	services []types.ServiceConfig
+	byName   types.Services
+	routes   map[string][]schema.Route // by service; the guesser changes it
+	withheld withheldServices
+	notes    *diagnostics
+	serviceJudge
+}
+
+// serviceJudge is what a [routeGuesser] asks the converter about the project's services.
+type serviceJudge interface {
+	mayGuessRoute(types.ServiceConfig) bool
+	isTool(types.ServiceConfig) bool
+	frontEndRank(types.ServiceConfig) int
+	bestFrontEnd(isCandidate func(types.ServiceConfig) bool) string
+	choosePrimary() string
+}
+
+func (c *converter) newRouteGuesser() routeGuesser {
+	return routeGuesser{services: c.services, byName: c.Services, routes: c.routes, withheld: c.withheld, notes: &c.diagnostics, serviceJudge: c}
+}
+
 // guessRoutes gives a route to the first web port of each built service, and of the project's front end. It returns those services.
 // Weaker signs count only if the project would otherwise have no route.
-func (c *converter) guessRoutes() (guessed []string) {
+func (g routeGuesser) guessRoutes() (guessed []string) {
 	isOnlyPort := func(s types.ServiceConfig, p types.ServicePortConfig) bool {
 		return len(s.Ports) == 1 && !isNotHTTP(s, int(p.Target))
 	}
-	for round, sign := range []portSign{isWebPort, isOnlyPort, c.isOnlyPortOfApplication} {
-		if round > 0 && c.choosePrimary() != "" {
+	for round, sign := range []portSign{isWebPort, isOnlyPort, g.isOnlyPortOfApplication} {
+		if round > 0 && g.choosePrimary() != "" {
 			break
 		}
-		frontEnd := c.guessFrontEnd(sign)
-		for _, s := range c.services {
-			port, found := c.guessPort(s, sign)
+		frontEnd := g.guessFrontEnd(sign)
+		for _, s := range g.services {
+			port, found := g.guessPort(s, sign)
 			if !found || (s.Build == nil && s.Name != frontEnd) {
 				continue
 			}
-			c.routes[s.Name] = []schema.Route{{Port: int(port.Target)}}
+			g.routes[s.Name] = []schema.Route{{Port: int(port.Target)}}
 			guessed = append(guessed, s.Name)
 			if !isWebPort(s, port) {
-				c.addDecision("services."+s.Name+".ports", `port %d is taken to speak HTTP; if it does not, give it "mode: host" and remove its route`, port.Target)
+				g.notes.addDecision("services."+s.Name+".ports", `port %d is taken to speak HTTP; if it does not, give it "mode: host" and remove its route`, port.Target)
 			}
 		}
 	}
 	return guessed
 }
 
-// mayGuessRoute reports whether a service can get a route that nobody has specified for it.
-func (c *converter) mayGuessRoute(s types.ServiceConfig) bool {
-	_, decided := c.routes[s.Name]
-	return !decided && c.withheld[s.Name] == nil && c.canServe(s) && !c.isTool(s)
-}
-
 // guessPort returns the port that a guessed route leads to. A port on loopback is not meant for other machines.
-func (c *converter) guessPort(s types.ServiceConfig, sign portSign) (_ types.ServicePortConfig, found bool) {
+func (g routeGuesser) guessPort(s types.ServiceConfig, sign portSign) (_ types.ServicePortConfig, found bool) {
 	ports := slices.DeleteFunc(slices.Clone(s.Ports), func(p types.ServicePortConfig) bool { return p.Mode == "host" || isLoopback(p) || !sign(s, p) })
-	if len(ports) == 0 || !c.mayGuessRoute(s) {
+	if len(ports) == 0 || !g.mayGuessRoute(s) {
 		return types.ServicePortConfig{}, false
 	}
 	return ports[max(0, slices.IndexFunc(ports, isOnPort80))], true
@@ -56,26 +73,26 @@ func isOnPort80(p types.ServicePortConfig) bool { return p.Published == "80" }
 
 // guessFrontEnd returns the one service without a build that may get a guessed route, or "". That is a proxy on port 80, or else
 // the likeliest service of a project that builds no web service. A helper does not take the place of an application that stays private.
-func (c *converter) guessFrontEnd(sign portSign) string {
+func (g routeGuesser) guessFrontEnd(sign portSign) string {
 	isCandidate := func(s types.ServiceConfig) bool {
-		_, found := c.guessPort(s, sign)
+		_, found := g.guessPort(s, sign)
 		return found
 	}
-	name := c.bestFrontEnd(isCandidate)
-	if name == "" || c.choosePrimary() != "" {
+	name := g.bestFrontEnd(isCandidate)
+	if name == "" || g.choosePrimary() != "" {
 		return ""
 	}
-	best := c.Services[name]
-	hasGuards := slices.ContainsFunc(c.services, func(s types.ServiceConfig) bool { return c.isGuarded(s.Name) })
+	best := g.byName[name]
+	hasGuards := slices.ContainsFunc(g.services, func(s types.ServiceConfig) bool { return g.withheld.isGuarded(s.Name) })
 	if isProxy(best) && slices.ContainsFunc(best.Ports, isOnPort80) && !hasGuards {
 		return name
 	}
-	hasRival := slices.ContainsFunc(c.services, func(s types.ServiceConfig) bool {
+	hasRival := slices.ContainsFunc(g.services, func(s types.ServiceConfig) bool {
 		if isCandidate(s) {
 			return s.Build != nil && !isProxy(best) && !slices.ContainsFunc(best.Ports, isOnPort80)
 		}
 		isLocal := slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return isLoopback(p) && isWebPort(s, p) })
-		return !c.isTool(s) && (c.withheld[s.Name] != nil || (isLocal && c.frontEndRank(s) < c.frontEndRank(best)))
+		return !g.isTool(s) && (g.withheld[s.Name] != nil || (isLocal && g.frontEndRank(s) < g.frontEndRank(best)))
 	})
 	if hasRival {
 		return ""
@@ -85,10 +102,10 @@ func (c *converter) guessFrontEnd(sign portSign) string {
 
 // dropGuessedFrontEnd removes the guessed route of a service without a build, because the user has chosen another as the front end.
 // It returns the remaining services.
-func (c *converter) dropGuessedFrontEnd(guessed []string, chosen string) (kept []string) {
+func (g routeGuesser) dropGuessedFrontEnd(guessed []string, chosen string) (kept []string) {
 	for _, service := range guessed {
-		if service != chosen && c.Services[service].Build == nil && len(c.routes[service]) > 0 {
-			delete(c.routes, service)
+		if service != chosen && g.byName[service].Build == nil && len(g.routes[service]) > 0 {
+			delete(g.routes, service)
 			continue
 		}
 		kept = append(kept, service)
@@ -98,8 +115,8 @@ func (c *converter) dropGuessedFrontEnd(guessed []string, chosen string) (kept [
 
 // isOnlyPortOfApplication reports whether the project publishes nothing else, and only the port's number suggests another
 // protocol. The author of a built service may have chosen any number.
-func (c *converter) isOnlyPortOfApplication(s types.ServiceConfig, p types.ServicePortConfig) bool {
-	hasRival := slices.ContainsFunc(c.services, func(other types.ServiceConfig) bool {
+func (g routeGuesser) isOnlyPortOfApplication(s types.ServiceConfig, p types.ServicePortConfig) bool {
+	hasRival := slices.ContainsFunc(g.services, func(other types.ServiceConfig) bool {
 		return other.Name != s.Name && (len(other.Ports) > 0 || other.DependsOn[s.Name].Condition != "")
 	})
 	isAmbiguous := slices.Contains(databasePorts, int(p.Target)) || (s.Build != nil && slices.Contains(otherPorts, int(p.Target)))

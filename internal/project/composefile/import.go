@@ -71,7 +71,7 @@ func convertProject(ctx context.Context, options Options, placeholders *secretPl
 	c.root = c.moduleRoot()
 	if options.Routes {
 		c.collectDeclaredRoutes()
-		c.guessRoutes()
+		c.newRouteGuesser().guessRoutes()
 		c.reportGuards()
 	}
 	c.collectPersistentDirectories(ctx)
@@ -103,8 +103,8 @@ type converter struct {
 	primary string // the service that gets the module's own host name; empty to choose one
 	size    int    // of the resources, as JSON
 
-	withheld map[string]*withheldRoutes // by service
-	images   map[string][]string        // results of imageNames, by service
+	withheld withheldServices
+	images   map[string][]string // results of imageNames, by service
 
 	updatePolicy schema.UpdatePolicy // of the services without their own
 
@@ -115,7 +115,7 @@ func newConverter(p *project) *converter {
 	c := &converter{project: p, generated: map[string]string{}, usedPorts: map[int]bool{}, module: &schema.Module{
 		Name: p.Name, Artifacts: map[string]schema.Artifact{}, OwnSecrets: map[string]schema.OwnSecret{},
 	}}
-	c.withheld = map[string]*withheldRoutes{}
+	c.withheld = withheldServices{}
 	c.images = map[string][]string{}
 	c.collectEnabledServices()
 	return c

@@ -77,7 +77,7 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 		orphaned = c.takeOrphanedRoutes(compose)
 	}
 	if hints.GuessRoutes {
-		written = c.guessRoutes()
+		written = c.newRouteGuesser().guessRoutes()
 		written = append(written, c.routePastProxies(hints.Port)...)
 	}
 	primary := c.choosePrimary()
@@ -87,13 +87,13 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 			c.addError("services", "no service can serve HTTP on port %d; pass the port that the web service listens on", hints.Port)
 			return
 		}
-		if hints.GuessRoutes && c.isGuarded(service) {
+		if hints.GuessRoutes && c.withheld.isGuarded(service) {
 			c.refuseUnprotectedRoute(service)
 			return
 		}
-		written = c.dropGuessedFrontEnd(written, service)
+		written = c.newRouteGuesser().dropGuessedFrontEnd(written, service)
 		routes := slices.Clone(c.routes[service])
-		if len(routes) == 0 && c.isGuarded(service) {
+		if len(routes) == 0 && c.withheld.isGuarded(service) {
 			routes = slices.Clone(c.withheld[service].routes)
 		}
 		if len(routes) == 0 {
@@ -105,7 +105,7 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 		routes[0].Port = port
 		primary, c.routes[service], written = service, routes, append(written, service)
 	}
-	guarded := c.bestFrontEnd(func(s types.ServiceConfig) bool { return c.isGuarded(s.Name) })
+	guarded := c.bestFrontEnd(func(s types.ServiceConfig) bool { return c.withheld.isGuarded(s.Name) })
 	if hints.Host != "" && primary == "" && guarded != "" {
 		c.refuseUnprotectedRoute(guarded)
 	} else if hints.Host != "" && primary == "" {
@@ -120,7 +120,7 @@ func (c *converter) proposeRoutes(compose *schema.Compose, hints Hints) {
 		c.routes[primary], written = routes, append(written, primary)
 	}
 	for _, service := range written {
-		if c.isGuarded(service) && !reflect.DeepEqual(c.routes[service], before[service]) {
+		if c.withheld.isGuarded(service) && !reflect.DeepEqual(c.routes[service], before[service]) {
 			c.requireProtection(service, before[service], hints.Protected)
 		}
 		compose.Routes[service] = c.routes[service]

@@ -56,7 +56,7 @@ func (c *converter) routePastProxies(hintedPort int) (changed []string) {
 		case caddyHTTP.MatchString(config):
 		case service == "":
 			c.addDecision(where, "gets plain HTTP from the ingress; if it redirects that to HTTPS, turn the redirect off, or route the service behind it")
-		case isPlain && !c.isTool(c.Services[service]) && !c.isGuarded(service), port == hintedPort:
+		case isPlain && !c.isTool(c.Services[service]) && !c.withheld.isGuarded(service), port == hintedPort:
 			c.routes[s.Name], c.routes[service], changed = []schema.Route{}, []schema.Route{{Port: port}}, append(changed, s.Name, service)
 			c.addDecision(where, "would redirect to HTTPS indefinitely, so the route leads past it to %s; the ingress serves HTTPS, and you can remove this service", service)
 		default:

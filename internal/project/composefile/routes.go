@@ -22,7 +22,7 @@ func (c *converter) collectDeclaredRoutes() {
 	if c.source != nil {
 		c.collectCoolifyRoutes()
 	}
-	c.withholdGuardedRoutes()
+	c.withheld.takeGuardedRoutes(c.routes)
 }
 
 // publicHost returns a route's host name. A name for a laptop becomes the default name, which is empty.
@@ -82,6 +82,12 @@ func (c *converter) collectUncloudPorts(s *types.ServiceConfig) {
 
 func (c *converter) canServe(s types.ServiceConfig) bool {
 	return s.NetworkMode != "host" && s.NetworkMode != "none" && !c.isRunOnceService(s)
+}
+
+// mayGuessRoute reports whether a service can get a route that nobody has specified for it.
+func (c *converter) mayGuessRoute(s types.ServiceConfig) bool {
+	_, decided := c.routes[s.Name]
+	return !decided && c.withheld[s.Name] == nil && c.canServe(s) && !c.isTool(s)
 }
 
 var frontEndName = regexp.MustCompile(`(?i)front|client|grafana|^(web|app|ui|www|site)$`)
