@@ -33,6 +33,7 @@ type Expansion struct {
 	Services  []string             // the IDs of the services' first containers
 	Variables []Variable           // the variables that the project uses, in order
 	Files     []ConfigFile         // the uncommitted files that the project reads
+	EnvFiles  []string             // the files of env_file that the tree has, relative to the module's directory
 	Notes     []Note
 	// AwaitsProtection means that a service has no route because its labels restrict access. One of Notes has the remedy.
 	AwaitsProtection bool
@@ -144,6 +145,10 @@ func (c *converter) expandServices(ctx context.Context, module *schema.Module, p
 			c.convertServiceToContainers(ctx, service)
 			s.result.Services = append(s.result.Services, c.serviceResourceID(service.Name))
 		}
+	}
+	s.result.Built.Guards = c.routedGuards()
+	if text, _ := json.Marshal(s.result.Built.Guards); c.size+len(text) > schema.MaxModuleBytes && s.result.Built.Guards != nil { // they can always be encoded
+		c.addError("services", "with the labels that restrict access, the module exceeds %d KiB; split the project", schema.MaxModuleBytes>>10)
 	}
 	c.movePrimaryFirst(c.choosePrimary())
 	c.replacePlaceholders()

@@ -37,6 +37,7 @@ func (c *containerConverter) expandEnvironment() {
 			s.result.Files = appendUnique(s.result.Files, ConfigFile{Path: relative, Name: prefix, IsEnv: true, Optional: !bool(file.Required)})
 			continue
 		}
+		s.result.EnvFiles = appendUnique(s.result.EnvFiles, relative)
 		for name, value := range sortedByKey(c.readCommittedEnvFile(file)) {
 			env[name] = s.deferValue(deferredValue{expression: schema.ConfigExpression{Name: prefix + name, Operator: "-", Text: value}})
 		}
@@ -234,7 +235,7 @@ func (c *converter) writtenSources() []string {
 	if c.persistent == nil {
 		c.persistent = []string{}
 		for _, s := range c.services {
-			for _, m := range c.serviceMounts(s, "") {
+			for _, m := range c.serviceMounts(s) {
 				if source, visible := c.source.resolve(m.Source); m.Type == types.VolumeTypeBind && !m.ReadOnly && visible {
 					c.persistent = appendUnique(c.persistent, source)
 				}
