@@ -6,6 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/internal/project/composefile"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // expandCompose adds the services of the module's Compose project, if it has one.
@@ -26,5 +27,20 @@ func (r *buildRun) expandCompose(ctx context.Context) error {
 		}
 	}
 	r.module, r.compose = expansion.Module, expansion.Built
+	r.volumesFrom = expansion.VolumesFrom
+	return nil
+}
+
+// checkVolumesFrom fails if a service would lack a volume of another's image. The images must be in the registry.
+func (r *buildRun) checkVolumesFrom(ctx context.Context, m *schema.Manifest) error {
+	for _, entry := range r.volumesFrom {
+		volumes, err := r.readVolumes(ctx, entry.Artifact, m.Artifacts[entry.Artifact])
+		if err != nil {
+			return fault.Failed(ReasonPublish, "check that the registry is reachable", "read the image of artifact %s: %w", entry.Artifact, err)
+		}
+		if err := entry.Check(volumes); err != nil {
+			return fault.Failed(ReasonInvalidModule, "", "%w", err)
+		}
+	}
 	return nil
 }

@@ -147,6 +147,9 @@ func (r *buildRun) publishArtifactsAndManifest(ctx context.Context) error {
 			}
 		}
 	}
+	if err := r.checkVolumesFrom(ctx, r.result.Manifest); err != nil {
+		return err
+	}
 	if err := r.describeImages(ctx, r.result.Manifest); err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/mesh-control/mesh/builder/toolchain"
 	"github.com/mesh-control/mesh/internal/build/recipe"
 	"github.com/mesh-control/mesh/internal/git"
+	"github.com/mesh-control/mesh/internal/project/composefile"
 	"github.com/mesh-control/mesh/internal/project/modulecheck"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
@@ -45,6 +46,7 @@ type buildRun struct {
 	path        string // module directory in the repository; "" is the root
 	module      *schema.Module
 	compose     *schema.BuiltCompose // nil unless module was expanded from a Compose project
+	volumesFrom []composefile.VolumesFrom
 	mistakes    modulecheck.Findings
 	url         string                     // the module's address, if a build argument has it
 	versions    map[string]string          // versions of the toolchains in use, by [recipe.ToolchainKey]

@@ -35,6 +35,8 @@ type Expansion struct {
 	Files     []ConfigFile         // the uncommitted files that the project reads
 	EnvFiles  []string             // the files of env_file that the tree has, relative to the module's directory
 	Notes     []Note
+	// VolumesFrom is for the builder, which must check each entry against its image.
+	VolumesFrom []VolumesFrom
 	// AwaitsProtection means that a service has no route because its labels restrict access. One of Notes has the remedy.
 	AwaitsProtection bool
 }
@@ -146,6 +148,7 @@ func (c *converter) expandServices(ctx context.Context, module *schema.Module, p
 			s.result.Services = append(s.result.Services, c.serviceResourceID(service.Name))
 		}
 	}
+	s.result.VolumesFrom = c.listVolumesFrom()
 	s.result.Built.Guards = c.routedGuards()
 	if text, _ := json.Marshal(s.result.Built.Guards); c.size+len(text) > schema.MaxModuleBytes && s.result.Built.Guards != nil { // they can always be encoded
 		c.addError("services", "with the labels that restrict access, the module exceeds %d KiB; split the project", schema.MaxModuleBytes>>10)

@@ -95,9 +95,10 @@ type converter struct {
 	services   []types.ServiceConfig // the services that `docker compose up` starts, sorted by name
 	root       string                // the module's directory
 	module     *schema.Module
-	generated  map[string]string // content of the inline Dockerfiles, by file name
-	persistent []string          // mounted project directories that become persistent directories on the node
-	usedPorts  map[int]bool      // ports of the node that the project publishes, or that the import chose
+	generated  map[string]string     // content of the inline Dockerfiles, by file name
+	persistent []string              // mounted project directories that become persistent directories on the node
+	mounts     map[[2]string][]mount // results of serviceMounts, by service name and container ID
+	usedPorts  map[int]bool          // ports of the node that the project publishes, or that the import chose
 	// routes holds the routes of each service. It is nil if all ports are published as written.
 	routes  map[string][]schema.Route
 	primary string // the service that gets the module's own host name; empty to choose one
@@ -112,7 +113,7 @@ type converter struct {
 }
 
 func newConverter(p *project) *converter {
-	c := &converter{project: p, generated: map[string]string{}, usedPorts: map[int]bool{}, module: &schema.Module{
+	c := &converter{project: p, generated: map[string]string{}, mounts: map[[2]string][]mount{}, usedPorts: map[int]bool{}, module: &schema.Module{
 		Name: p.Name, Artifacts: map[string]schema.Artifact{}, OwnSecrets: map[string]schema.OwnSecret{},
 	}}
 	c.withheld = withheldServices{}

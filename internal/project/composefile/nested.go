@@ -60,7 +60,7 @@ func (c *converter) projectSource(m mount) (source string, ok bool) {
 // mountedSources returns the project's paths that any service mounts.
 func (c *converter) mountedSources() (sources []string) {
 	for _, s := range c.services {
-		for _, m := range c.serviceMounts(s) {
+		for _, m := range c.serviceMounts(s, "") {
 			if source, ok := c.projectSource(m); ok && !c.hasInlineContent(s, m) {
 				sources = append(sources, source)
 			}
@@ -92,7 +92,7 @@ func (c *converter) isWritten(source string) bool {
 // checkFileIsShared refuses the mount of a data file that some container would see as another file, through its directory.
 func (c *containerConverter) checkFileIsShared(file string) {
 	for _, s := range c.services {
-		mounts := c.serviceMounts(s)
+		mounts := c.serviceMounts(s, "")
 		for _, outer := range mounts {
 			dir, inProject := c.projectSource(outer)
 			below, isNested := strings.CutPrefix(file, dir+"/")

@@ -28,14 +28,14 @@ func (c *converter) persistentNodePath(name string) string {
 func (c *converter) collectPersistentDirectories(ctx context.Context) {
 	var readOnly []string
 	for _, s := range c.services {
-		for _, m := range c.serviceMounts(s) {
+		for _, m := range c.serviceMounts(s, "") {
 			switch source := realPath(m.Source); {
 			case m.Type != types.VolumeTypeBind, !isWithinDir(source, c.root):
 			case isRegularFile(source):
 				if c.isWritableDataFile(source) && c.repository.hasCommittableContent(ctx, source) {
 					c.persistent = append(c.persistent, filepath.Dir(source))
 				}
-			case !m.ReadOnly, !c.repository.hasCommittableContent(ctx, source), len(c.missingMountPoints(ctx, s, m)) > 0:
+			case !m.ReadOnly, !c.repository.hasCommittableContent(ctx, source), len(c.missingMountPoints(ctx, s, m.ServiceVolumeConfig)) > 0:
 				c.persistent = append(c.persistent, source)
 			default:
 				readOnly = append(readOnly, source)

@@ -235,7 +235,7 @@ func (c *converter) writtenSources() []string {
 	if c.persistent == nil {
 		c.persistent = []string{}
 		for _, s := range c.services {
-			for _, m := range c.serviceMounts(s) {
+			for _, m := range c.serviceMounts(s, "") {
 				if source, visible := c.source.resolve(m.Source); m.Type == types.VolumeTypeBind && !m.ReadOnly && visible {
 					c.persistent = appendUnique(c.persistent, source)
 				}

@@ -13,37 +13,55 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// mount is one entry of a Compose service's "volumes" list.
-type mount = types.ServiceVolumeConfig
+// mount is one entry of a Compose service's "volumes" list, with the resource ID of the container that
+// declares it.
+type mount struct {
+	types.ServiceVolumeConfig
+	owner string
+}
 
-// serviceMounts returns a service's mounts. A named volume with the driver option o=bind is returned as a bind mount.
-func (c *converter) serviceMounts(s types.ServiceConfig) (mounts []mount) {
-	last := map[string]int{} // of two mounts with one target, the later applies
-	for i, v := range s.Volumes {
-		last[v.Target] = i
+// serviceMounts returns a service's mounts, including those inherited through volumes_from. A named volume
+// with the driver option o=bind is returned as a bind mount.
+func (c *converter) serviceMounts(s types.ServiceConfig, containerID string) []mount {
+	key := [2]string{s.Name, containerID}
+	mounts, known := c.mounts[key]
+	if known { // volumes_from can reach a service by exponentially many paths
+		return mounts
 	}
-	for i, v := range s.Volumes {
-		if last[v.Target] != i {
-			continue
+	c.mounts[key] = nil // a service named "container" reaches itself through "container:NAME"
+	add := func(m mount) {
+		mounts = append(slices.DeleteFunc(mounts, func(earlier mount) bool { return earlier.Target == m.Target }), m)
+	}
+	for _, from := range s.VolumesFrom {
+		where := "services." + s.Name + ".volumes_from"
+		name, mode, _ := strings.Cut(from, ":")
+		inherited := c.serviceMounts(c.Services[name], c.serviceResourceID(name))
+		if len(inherited) == 0 {
+			c.addError(where, "the file does not declare the volumes of %s, so their data would be missing; mount a named volume in both containers", from)
 		}
+		if c.source == nil { // only a build can check [VolumesFrom]
+			c.addError(where, "not supported by an import, which cannot see the volumes that an image declares; "+
+				"mount named volumes in both services, or use mesh launch")
+		}
+		for _, m := range inherited {
+			m.ReadOnly = m.ReadOnly || mode == "ro"
+			add(m)
+		}
+	}
+	for _, v := range s.Volumes {
 		options := c.Volumes[v.Source].DriverOpts
 		if flags := strings.Split(options["o"], ","); v.Type == types.VolumeTypeVolume && slices.Contains(flags, "bind") {
-			v.Type = types.VolumeTypeBind
-			v.Source = absolutePath(c.dir, options["device"])
-			v.ReadOnly = v.ReadOnly || slices.Contains(flags, "ro")
+			v.Type, v.Source, v.ReadOnly = types.VolumeTypeBind, absolutePath(c.dir, options["device"]), v.ReadOnly || slices.Contains(flags, "ro")
 		}
-		mounts = append(mounts, v)
+		add(mount{v, containerID})
 	}
+	c.mounts[key] = mounts
 	return mounts
 }
 
 func (c *containerConverter) convertServiceMounts(ctx context.Context) {
-	if len(c.service.VolumesFrom) > 0 {
-		c.addError(c.keyPath("volumes_from"), "not supported, because a file does not show the volumes that an image declares, and their data would be missing; "+
-			"mount named volumes in both services")
-	}
 	c.resource.Tmpfs = escapeReferences(c.service.Tmpfs)
-	mounts := c.serviceMounts(c.service)
+	mounts := c.serviceMounts(c.service, c.resource.ID)
 	if c.source != nil {
 		mounts = c.withNestedMounts(mounts)
 	}
@@ -59,11 +77,11 @@ func (c *containerConverter) convertServiceMounts(ctx context.Context) {
 		case m.Type == types.VolumeTypeVolume:
 			c.importVolume(m)
 		case m.Type == types.VolumeTypeBind && c.source != nil:
-			c.expandBind(m, mounts)
+			c.expandBind(m.ServiceVolumeConfig, mounts)
 		case m.Type == types.VolumeTypeBind:
-			c.importBind(ctx, m, schema.ContainerFile{Target: m.Target})
+			c.importBind(ctx, m.ServiceVolumeConfig, schema.ContainerFile{Target: m.Target})
 		case m.Type == types.VolumeTypeTmpfs:
-			c.resource.Tmpfs = append(c.resource.Tmpfs, formatTmpfsMount(m))
+			c.resource.Tmpfs = append(c.resource.Tmpfs, formatTmpfsMount(m.ServiceVolumeConfig))
 		default:
 			c.addError(c.keyPath("volumes.type"), "%s is not supported, so the data at %s would be missing; use a volume or a bind mount", m.Type, m.Target)
 		}
@@ -83,7 +101,7 @@ func (c *converter) volumeMistakenForDrive(m mount) string {
 var validVolume = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,57}$`)
 
 func (c *containerConverter) importVolume(m mount) {
-	key, name, disposable := c.resource.ID+m.Target, m.Source, false
+	key, name, disposable := m.owner+m.Target, m.Source, false
 	if m.Source != "" {
 		key, disposable = c.Volumes[m.Source].Name, c.checkVolume(m.Source)
 	}
