@@ -102,7 +102,7 @@ func TestDoctorWarnsOfANodeThatHasNotReachedADirectoryTarget(t *testing.T) {
 }
 
 func TestDoctorNamesANodeWithDataUntilItsHostIsUpgraded(t *testing.T) {
-	const warning = "backup.host: n2 has data, but lacks restic or has an older mesh-host, so its restore points are missing or incomplete"
+	const warning = "backup.host: n2 has data, but lacks restic or has an older mesh-host, so deploys there can fail for lack of a restore point"
 	m := newMesh(t)
 	setOld := func(node string, old bool) {
 		m.hosts[node].old = old

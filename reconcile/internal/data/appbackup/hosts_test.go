@@ -72,8 +72,9 @@ type host struct {
 	saves  map[savedPart]int
 	points map[string]string // by snapshot: the restore point on this host that has it
 
-	hasTarget    bool             // on the disk of its data
-	old          bool             // it lacks [command.CapabilityRestorePoints]
+	hasTarget    bool // on the disk of its data
+	old          bool // it lacks [command.CapabilityRestorePoints]
+	lacksRestic  bool
 	live         api.LiveCause    // of each part that it saves
 	savedBytes   int64            // likewise
 	trial        command.TrialOut // the result of each trial
@@ -350,7 +351,10 @@ func (h *host) report() {
 	if !h.old {
 		r.Capabilities = append(r.Capabilities, schema.CapabilityPasswords, schema.CapabilityRouteConditions)
 		r.Capabilities = append(r.Capabilities, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityImports, command.CapabilityTrials,
-			command.CapabilityRetention, command.CapabilityFileLimit, command.CapabilityPartialRestores, command.CapabilityBackgroundBackups)
+			command.CapabilityRetention, command.CapabilityPartialRestores, command.CapabilityBackgroundBackups)
+	}
+	if !h.old && !h.lacksRestic {
+		r.Capabilities = append(r.Capabilities, command.CapabilityFileLimit)
 	}
 	if h.unreported != nil {
 		r.Capabilities = append(r.Capabilities, nodescan.Capability)
@@ -451,6 +455,9 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 		part.Snapshot = cmp.Or(in.Upload, part.Snapshot)
 		if h.old && (in.Point != "" || in.PauseSeconds != 0 || part.Live != "" || in.Background || in.DumpOnly) {
 			return out, errors.New("unknown field")
+		}
+		if h.lacksRestic && part.Kind != api.PartDatabase {
+			return out, errors.New("restic is not installed")
 		}
 		if kind == command.RestoreStage.Name && h.points[part.Snapshot] != in.Point {
 			return out, errors.New("the snapshot is elsewhere")

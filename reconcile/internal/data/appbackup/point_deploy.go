@@ -2,7 +2,6 @@ package appbackup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -115,21 +114,17 @@ func isOutsideImage(manifest schema.Manifest, image string) bool {
 	return false
 }
 
-// limitPoint reduces a point that nobody has required in full. Unless a host is too old, the databases stay at any size.
+// limitPoint reduces a point that nobody has required in full. The databases stay at any size.
 func (p *planner) limitPoint(point *restorepoint.Planned, in restorepoint.Deploy) {
 	point.Parts = slices.DeleteFunc(point.Parts, func(part api.BackupPart) bool {
 		if !survey.IsFile(part) {
 			return false
 		}
-		canLimit := p.canLimitFiles(part.Node)
 		switch {
 		case p.IsLost(part.Node): // one replica must not prevent the deploy of the others
 			point.Gap = part.Node + " is unreachable"
 			return true
-		case !canLimit && !in.Migrates():
-			point.Gap = part.Node + " lacks restic, or has an older mesh-host"
-			return true
-		case !canLimit, len(in.Jobs) > 0:
+		case !p.canLimitFiles(part.Node), len(in.Jobs) > 0:
 		case in.NewImage:
 			point.MaxFileBytes = maxQuickFileBytes
 		default:
@@ -137,9 +132,6 @@ func (p *planner) limitPoint(point *restorepoint.Planned, in restorepoint.Deploy
 		}
 		return false
 	})
-	if refusal, ok := errors.AsType[*api.Error](p.checkHostsWritePoints(point.Parts)); ok {
-		point.Obstacle = refusal.Message
-	}
 }
 
 func (p *planner) canLimitFiles(node string) bool {
