@@ -198,9 +198,7 @@ func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, 
 	}
 	_, err = readSettings(ctx, c.Tx)
 	if errors.Is(err, errNoTarget) && len(points) > 0 {
-		return api.BackupRun{}, &api.Error{
-			Code: errNoTarget.Code, Message: errNoTarget.Message, Remedy: "pass the ID of a restore point from mesh backup ls " + backupOwner(in),
-		}
+		return api.BackupRun{}, offerPoint(*errNoTarget, in, points[0])
 	}
 	if err != nil {
 		return api.BackupRun{}, err
@@ -211,13 +209,28 @@ func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, 
 	}
 	i := slices.IndexFunc(backups, func(b api.DataBackup) bool { return in.Backup == "" || b.ID == in.Backup })
 	if i < 0 {
-		return api.BackupRun{}, &api.Error{
+		refusal := api.Error{
 			Code: api.CodeNotFound, Message: strings.TrimSpace(fmt.Sprintf("%s has no backup %.70s", backupOwner(in), in.Backup)),
 			Remedy: "mesh backup ls " + backupOwner(in) + " --refresh",
 		}
+		if in.Backup == "" && len(points) > 0 {
+			return api.BackupRun{}, offerPoint(refusal, in, points[0])
+		}
+		return api.BackupRun{}, &refusal
 	}
 	r.Backup, r.Request = backups[i].ID, &request{RestoreIn: in, Source: &backups[i]}
 	return s.startChange(ctx, c, r)
+}
+
+// offerPoint gives the refusal of a restore without a backup the command that restores a point instead.
+func offerPoint(refusal api.Error, in api.RestoreIn, newest storedPoint) error {
+	restore := newest.Undo
+	if in.FromModule != "" {
+		restore = fmt.Sprintf("mesh backup restore %s %s --from-module %s", in.Module, newest.ID, in.FromModule)
+	}
+	refusal.Message += fmt.Sprintf(", but mesh backup ls %s lists restore points", backupOwner(in))
+	refusal.Remedy = fmt.Sprintf("to restore the newest, of %s: %s", newest.Time.UTC().Format(time.RFC3339), restore)
+	return &refusal
 }
 
 func (s *service) startMove(ctx context.Context, c *extension.MethodContext, in api.MoveIn) (api.BackupRun, error) {

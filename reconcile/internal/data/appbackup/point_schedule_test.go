@@ -1,6 +1,7 @@
 package appbackup
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -42,8 +43,12 @@ func TestScheduleWritesHourlyPointsWithoutATarget(t *testing.T) {
 
 	m.hosts["n2"].data["database shop"] = []int{}
 	m.passAnHour()
-	m.wantPoints(allOfShop, allOfShop)
-	wantError(m, api.BackupRestore, restoreOf(""), "no backup target")
+	newest := m.wantPoints(allOfShop, allOfShop)[0]
+	_, err := api.BackupRestore.Do(t.Context(), m, restoreOf(""))
+	refusal, _ := errors.AsType[*api.Error](err)
+	if want := ": mesh backup restore shop " + newest.ID; refusal == nil || !strings.HasSuffix(refusal.Remedy, want) {
+		t.Errorf("error = %#v, want a remedy with %q", err, want)
+	}
 	m.wantEnd(do(m, api.BackupRestore, restoreOf(first.ID)), api.RunSucceeded)
 	if got := m.hosts["n2"].data["database shop"]; len(got) == 0 || !slices.Equal(got, saved) {
 		t.Errorf("rows = %v, want %v", got, saved)

@@ -92,8 +92,8 @@ func restoreData(ctx context.Context, a *cli.App, client *apiclient.Client, in a
 
 // listRestorable returns the restore point that the request names, or else reads the backups from the target.
 func listRestorable(ctx context.Context, a *cli.App, client *apiclient.Client, in api.RestoreIn) ([]api.DataBackup, error) {
-	in.Module = cmp.Or(in.FromModule, in.Module)
-	listed, err := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: in.Module})
+	owner := api.BackupModuleIn{Module: cmp.Or(in.FromModule, in.Module)}
+	listed, err := api.BackupList.Do(ctx, client, owner)
 	if err != nil {
 		return nil, err
 	}
@@ -102,10 +102,16 @@ func listRestorable(ctx context.Context, a *cli.App, client *apiclient.Client, i
 			return []api.DataBackup{point.DataBackup}, nil
 		}
 	}
-	if err := refreshBackups(ctx, a, client, in.Module); err != nil {
+	err = refreshBackups(ctx, a, client, owner.Module)
+	if api.HasCode(err, api.CodeConflict) && len(listed.Points) > 0 { // without a target, the restore's own refusal names a point
+		in.DryRun = true
+		_, refusal := api.BackupRestore.Do(ctx, client, in)
+		return nil, cmp.Or(refusal, err)
+	}
+	if err != nil {
 		return nil, err
 	}
-	listed, err = api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: in.Module})
+	listed, err = api.BackupList.Do(ctx, client, owner)
 	return listed.Backups, err
 }
 
