@@ -32,9 +32,11 @@ type fileHandover struct {
 	dirs     map[string]string // of the module's volumes, by each of their names
 	carried  []layer.Volume
 	parked   []schema.Mount // see [parking]
+	linked   []string       // the paths at which a worker gets a link to another container's file
 	outdated []string       // see [layer.Overlap]
 	hidden   []string
 	taken    []string // the predecessor's paths that have been copied
+	notes    []string // for the operator
 
 	applicationCopies map[layer.Volume]*engine.Layer // see [layer.PackOptions.Application]
 }
@@ -312,7 +314,7 @@ func (t *fileHandover) finish(ctx context.Context, id string) error {
 		}
 	}
 	for _, v := range t.carried {
-		if err := t.carryInto(ctx, id, v, layer.PackOptions{Application: t.applicationCopies[v]}); err != nil {
+		if err := t.carryInto(ctx, id, v, layer.PackOptions{Application: t.applicationCopies[v], Shared: t.sharesVolume(v)}); err != nil {
 			return fmt.Errorf("copy the kept path %s into the new container: %w", v.Path, err)
 		}
 	}

@@ -85,22 +85,23 @@ func (s *pathSharing) share(ctx context.Context, volume string) error {
 		return err
 	}
 	v := layer.Volume{Path: kept, Dir: t.dirs[volume]}
-	databases := slices.DeleteFunc(slices.Clone(access.Databases), func(name string) bool { return t.w.ReadOnly || s.hasOwnFiles(name) })
+	linked := slices.DeleteFunc(slices.Clone(access.Linked), func(name string) bool { return t.w.ReadOnly || s.hasOwnFiles(name) })
 	const declareVolume = `to share a directory, add a volume for it to the "mounts" of both in module.json`
 	switch {
 	case !access.mounted && !access.carried && !s.hasOwnFiles(kept):
 	case access.mounted && !s.hasOwnFiles(kept):
 		t.w.Mounts = append(slices.Clone(t.w.Mounts), schema.Mount{Volume: volume, Target: kept})
-	case !access.carried, !t.w.ReadOnly && len(databases) < len(access.Databases):
+	case !access.carried, !t.w.ReadOnly && len(linked) < len(access.Linked):
 		s.update.warn(fmt.Sprintf("%s has files of its own at %s, so it does not get those of %s; %s", t.w.ID, kept, owner, declareVolume))
-	case access.HasCopies || len(databases) == 0:
-		s.update.warn(fmt.Sprintf("%s does not get the files of %s at %s, apart from existing SQLite databases, because that is a single file "+
-			"or has files of the image; keep the data in a directory of its own, or if it needs none run mesh volume discard %s %[3]s",
+	case access.HasCopies || len(linked) == 0:
+		s.update.warn(fmt.Sprintf("%s does not get the files of %s at %s, apart from existing SQLite databases, because %[2]s has "+
+			"its own copies; keep the data in a directory of its own, or if it needs none run mesh volume discard %s %[3]s",
 			t.w.ID, owner, kept, copies.Original(t.w.ID)))
 	}
-	if len(databases) > 0 {
+	if len(linked) > 0 {
 		t.w.Mounts = append(slices.Clone(t.w.Mounts), schema.Mount{Volume: volume, Target: v.WorkerTarget()})
-		s.links[v] = databases
+		s.links[v] = linked
+		t.linked = append(t.linked, linked...)
 	}
 	return nil
 }
@@ -180,7 +181,7 @@ func (s *pathSharing) readLastingAccess(ctx context.Context, old engine.Containe
 		return access, false, nil
 	}
 	next, err := v.FindSharing(nil)
-	return access, slices.Equal(next.Databases, access.Databases), err
+	return access, slices.Equal(next.Linked, access.Linked), err
 }
 
 func (s *pathSharing) prepareOwner(ctx context.Context, owner DesiredResource, volume, kept string) (ownerAccess, error) {
@@ -222,15 +223,15 @@ func hasMount(c engine.Container, v layer.Volume, target string) bool {
 	return v.Dir != "" && slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source == v.Dir && path.Clean(m.Target) == target })
 }
 
-// addLinks links the worker's new container to the shared databases.
+// addLinks links the worker's new container to the shared files.
 func (s *pathSharing) addLinks(ctx context.Context, id string) error {
-	for v, databases := range s.links {
+	for v, linked := range s.links {
 		var archive bytes.Buffer
-		if err := v.PackLinks(&archive, databases); err != nil {
+		if err := v.PackLinks(&archive, linked); err != nil {
 			return err
 		}
 		if err := s.update.engine.Unpack(ctx, id, &archive); err != nil {
-			return fmt.Errorf("link the databases at %s into the new container: %w", v.Path, err)
+			return fmt.Errorf("link the files at %s into the new container: %w", v.Path, err)
 		}
 	}
 	return nil
@@ -239,6 +240,16 @@ func (s *pathSharing) addLinks(ctx context.Context, id string) error {
 // isShared reports whether one of the module's containers is offered a volume.
 func (p *modulePlan) isShared(volume string) bool {
 	return slices.ContainsFunc(p.resources, func(w DesiredResource) bool { return slices.Contains(schema.PathRulesOf(w.Labels).Shared, volume) })
+}
+
+// sharesVolume reports whether the container is no job, and a worker is offered one of its volumes.
+func (t *fileHandover) sharesVolume(v layer.Volume) bool {
+	for name, dir := range t.dirs {
+		if dir == v.Dir && t.w.run == "" && t.plan.isShared(name) {
+			return true
+		}
+	}
+	return false
 }
 
 // workersAt returns the containers that had another's volume mounted at a target when the update started.

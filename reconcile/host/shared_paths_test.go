@@ -72,6 +72,32 @@ func TestLongWorkerSharesKeptPathsOnEachEngine(t *testing.T) {
 	})
 }
 
+func TestLongWorkerSharesAKeptFileOnEachEngine(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, n *node) {
+		const file = "/site/orders.json"
+		deploy := func(version string) { n.mustApply(n.worker(version, file), n.writer(version, file)) }
+		n.useImageWith("1", map[string]string{"site/page": "1"})
+		n.mustApply(n.writer("1"), n.worker("1"))
+		n.execApp("m/web", "write", file+"=first")
+		deploy("2")
+		assertEqual(t, "warning", n.host.Report(t.Context()).ModuleWarning("m"), "")
+		n.execApp("m/web", "write", file+"=,web")
+		n.execApp("m/worker", "write", file+"=,worker")
+		n.assertBothRead("first,web,worker", file)
+
+		check(t, n.host.CopyCarriedFiles(t.Context(), n.inspectContainer("m/web")))
+		deploy("3")
+		n.mustApply()
+		deploy("3")
+		n.assertBothRead("first,web,worker", file)
+
+		t.Log("a rename over the owner's link loses nothing")
+		n.execApp("m/web", "replace", file, "renamed")
+		deploy("4")
+		n.assertBothRead("renamed", file)
+	})
+}
+
 func TestLongWorkerKeepsItsOwnFilesOnEachEngine(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, n *node) {
 		keep := []string{"/c.db", "/media", "/uploads"}

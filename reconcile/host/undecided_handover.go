@@ -96,7 +96,7 @@ func (in *inheritance) copyParked(ctx context.Context) error {
 // settledPaths returns those that the new container discards, or at which it has no files of its own.
 func (in *inheritance) settledPaths() []string {
 	t := in.handover
-	settled := schema.PathRulesOf(t.w.Labels).Discard
+	settled := slices.Concat(schema.PathRulesOf(t.w.Labels).Discard, t.linked)
 	for _, m := range slices.Concat(t.declared, t.w.Mounts) {
 		settled = append(settled, path.Clean(m.Target))
 	}

@@ -14,8 +14,8 @@
 // A carried SQLite database stays in the volume, and the container gets a link to it. SQLite resolves the link, so its journals
 // are in the volume too. If the application replaces the link with a file, that file is carried.
 //
-// A worker mounts a volume that its owner mounts. Of a carried one it gets only links to the databases, because its copies of other
-// files would overwrite the owner's.
+// A worker mounts a volume that its owner mounts. Of a carried one it gets only links, because its copies would overwrite the
+// owner's. A single file that workers share is therefore linked like a database, in the owner too.
 //
 // A start-up may edit a file of the image, such as a page that gets an address. [Volume.Store] records that, and
 // [Volume.Compare] lets a new image's version win. Without a record, the volume's version wins.

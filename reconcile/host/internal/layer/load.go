@@ -66,12 +66,14 @@ type PackOptions struct {
 	Omit    []string // paths in the container
 	// Detached is set if the container does not mount the volume. It then gets copies of SQLite databases instead of links.
 	Detached bool
+	// Shared is set if workers use the volume. A kept file is then linked like a database.
+	Shared bool
 	// Application is set for a job, if its application has copies of the files. Those will overwrite the volume, so the job gets only
 	// the links that the application has too.
 	Application *engine.Layer
 }
 
-func (o PackOptions) linksDatabase(target string) bool {
+func (o PackOptions) allowsLink(target string) bool {
 	if o.Application == nil {
 		return !o.Detached
 	}
@@ -79,9 +81,16 @@ func (o PackOptions) linksDatabase(target string) bool {
 	return slices.ContainsFunc(o.Application.Changes, isLink)
 }
 
+// links reports whether a file stays in the volume, and the container gets a link to it. header has the file's first bytes.
+func (o PackOptions) links(v Volume, target string, h *tar.Header, header []byte) bool {
+	isKeptFile := target == v.Path && h.Typeflag == tar.TypeReg
+	mayBeShared := o.Shared || o.Application != nil
+	return (mountdata.IsSQLite(header) || (isKeptFile && mayBeShared)) && o.allowsLink(target)
+}
+
 // Pack writes the archive that carries the volume's files into a container.
 func (v Volume) Pack(w io.Writer, options PackOptions) error {
-	if v.awaitsDatabase() && options.linksDatabase(v.Path) && options.Mounted[v.Path] == "" {
+	if v.awaitsDatabase() && options.allowsLink(v.Path) && options.Mounted[v.Path] == "" {
 		return v.packLinks(w, []string{v.Path}, v.CarriedTarget())
 	}
 	root, err := os.OpenRoot(v.Dir)
@@ -103,7 +112,7 @@ func (v Volume) Pack(w io.Writer, options PackOptions) error {
 			return nil
 		case options.Mounted[target] != "":
 			return overwrite(options.Mounted[target], content)
-		case mountdata.IsSQLite(header) && options.linksDatabase(target):
+		case options.links(v, target, h, header):
 			h.Typeflag, h.Size, h.Linkname, linked[name] = tar.TypeSymlink, 0, path.Join(v.CarriedTarget(), name), true
 		}
 		return writeEntry(archive, h, content)

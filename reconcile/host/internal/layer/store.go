@@ -108,7 +108,7 @@ func (v Volume) store(l engine.Layer, open Opener, deleteOthers bool) error {
 		s.changes[c.Path] = c
 	}
 	if c, exists := s.changes[v.Path]; exists && !c.Mode.IsRegular() && !c.Mode.IsDir() {
-		return nil // a link to the database in the volume; Podman reports such a path as missing
+		return nil // a link to the file in the volume; Podman reports such a path as missing
 	}
 	if err := s.storeArchives(open); err != nil {
 		return err

@@ -29,12 +29,13 @@ func isWorkerLink(h *tar.Header) bool {
 
 // Sharing describes what a worker can see of a carried volume.
 type Sharing struct {
-	Databases []string // the paths of the SQLite databases, which need no copy
+	Linked    []string // the paths of the SQLite names or of the kept file, which need no copy
 	HasCopies bool     // the owner has copies of other files
 	IsFile    bool     // the kept path is no directory
 }
 
-// FindSharing lists the volume's databases. If owner is not nil, it omits those of which that container has a copy instead of a link.
+// FindSharing lists the volume's files that a worker can link to. If owner is not nil, it omits those of which that container
+// has a copy instead of a link.
 func (v Volume) FindSharing(owner *engine.Layer) (Sharing, error) {
 	stored, err := v.openContents()
 	if err != nil {
@@ -42,18 +43,18 @@ func (v Volume) FindSharing(owner *engine.Layer) (Sharing, error) {
 	}
 	defer stored.root.Close()
 	s := Sharing{IsFile: v.holdsFile()}
-	options := PackOptions{Application: owner}
-	if v.awaitsDatabase() && options.linksDatabase(v.Path) {
-		s.Databases = []string{v.Path}
+	options := PackOptions{Application: owner, Shared: true}
+	if v.awaitsDatabase() && options.allowsLink(v.Path) {
+		s.Linked = []string{v.Path}
 		return s, nil
 	}
 	err = walk(stored.root, ".", func(name string, h *tar.Header, _ *io.SectionReader) error {
 		target := stored.pathOf(name)
-		if h.Typeflag == tar.TypeDir || isInternal(name) || slices.Contains(s.Databases, mountdata.WithoutJournalSuffix(target)) {
+		if h.Typeflag == tar.TypeDir || isInternal(name) || slices.Contains(s.Linked, mountdata.WithoutJournalSuffix(target)) {
 			return nil
 		}
-		if header, _ := mountdata.ReadHeader(stored.root, name); mountdata.IsSQLite(header) && options.linksDatabase(target) {
-			s.Databases = append(s.Databases, target)
+		if header, _ := mountdata.ReadHeader(stored.root, name); options.links(v, target, h, header) {
+			s.Linked = append(s.Linked, target)
 		} else {
 			s.HasCopies = true
 		}
@@ -62,14 +63,14 @@ func (v Volume) FindSharing(owner *engine.Layer) (Sharing, error) {
 	return s, err
 }
 
-// PackLinks writes an archive with a worker's links to some of the volume's databases.
-func (v Volume) PackLinks(w io.Writer, databases []string) error {
-	return v.packLinks(w, databases, v.WorkerTarget())
+// PackLinks writes an archive with a worker's links to some of the volume's files.
+func (v Volume) PackLinks(w io.Writer, names []string) error {
+	return v.packLinks(w, names, v.WorkerTarget())
 }
 
-func (v Volume) packLinks(w io.Writer, databases []string, mount string) error {
+func (v Volume) packLinks(w io.Writer, names []string, mount string) error {
 	archive := tar.NewWriter(w)
-	for _, name := range databases {
+	for _, name := range names {
 		err := archive.WriteHeader(&tar.Header{
 			Typeflag: tar.TypeSymlink, Name: strings.TrimPrefix(name, "/"), Mode: 0o777, ModTime: time.Now(),
 			Linkname: path.Join(mount, v.Locate(strings.TrimPrefix(name, v.Path))),
