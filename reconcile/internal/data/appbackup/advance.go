@@ -201,7 +201,7 @@ func (r *run) concludeBackup() {
 		r.State = api.RunFailed
 		r.Message = torn
 	}
-	if r.ScanFailed && r.By != scheduleCaller { // the next scheduled one has what the node reports meanwhile
+	if (r.ScanFailed || r.FileGap != "") && r.By != scheduleCaller { // the schedule would repeat it, to no effect
 		r.State = api.RunFailed
 	}
 	if r.isLocalBackup() && !r.HasPoint && r.By != scheduleCaller {

@@ -107,7 +107,7 @@ func (a awaitedData) pausedFinding(module string) api.Finding {
 // addLostImages makes the first restore of awaited data download the backup's images, if the registry lacks them. A file need
 // not have images, and a rebuild is of the newest commit, which may not be the deployed one.
 func (s *service) addLostImages(ctx context.Context, tx pgx.Tx, p *planner, r *run, record *moduleversion.Record) error {
-	if !p.settings.Awaited.includes(r.Module) || r.Version.Local || record.Gaps != "" {
+	if !p.settings.Awaited.includes(r.Module) || r.Version.Local || (record.Gaps != "" && !record.LacksOnlyFiles) {
 		return nil
 	}
 	download, err := s.planVersionDownload(ctx, tx, p, r, record)

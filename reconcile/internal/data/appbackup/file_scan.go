@@ -17,8 +17,10 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
+	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
 	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -80,6 +82,27 @@ func (result scanResult) addTo(s *survey.Survey) {
 	}
 }
 
+// describeUnstorable names the first data that the scan has found and no backup can include, with the remedy. It returns "" if
+// there is none.
+func (result scanResult) describeUnstorable(s *survey.Survey) string {
+	for _, node := range slices.Sorted(maps.Keys(result.found)) {
+		paths := s.Unstorable(result.found[node])
+		if len(paths) == 0 {
+			continue
+		}
+		found := paths[max(0, slices.IndexFunc(paths, func(p written.Path) bool { return !p.Startup }))]
+		first := copies.Original(found.Resource)
+		remedy := fmt.Sprintf("keep it with mesh volume add %s %s, and deploy", first, compose.QuoteGrant(found.Path))
+		if found.Startup { // copies cannot share a kept file
+			module, container, _ := strings.Cut(first, "/")
+			remedy = fmt.Sprintf("each copy has its own key, so run mesh scale %s %s=1", module, container)
+		}
+		return fmt.Sprintf("%s in %s on %s is outside volumes, and cannot be saved; %s, or if it is not needed run mesh volume discard %s %s",
+			found.Path, found.Resource, node, remedy, first, compose.QuoteGrant(found.Path))
+	}
+	return ""
+}
+
 func (f *fileScan) read(ctx context.Context, q extension.Queryer) (scanResult, error) {
 	out := scanResult{found: map[string][]written.Path{}}
 	for _, node := range slices.Sorted(maps.Keys(f.Commands)) {
@@ -130,6 +153,10 @@ func (r runner) planAfterScan(ctx context.Context, tx pgx.Tx) (waiting bool, _ e
 	if err != nil {
 		return false, err
 	}
+	r.FileGap = result.describeUnstorable(&p.Survey)
+	if r.FileGap != "" {
+		r.note(r.FileGap)
+	}
 	result.addTo(&p.Survey)
 	err = p.planBackup(r.run)
 	if refusal, isRefusal := errors.AsType[*api.Error](err); isRefusal {
@@ -143,8 +170,8 @@ func (r runner) planAfterScan(ctx context.Context, tx pgx.Tx) (waiting bool, _ e
 	return false, nil
 }
 
-// scanBeforeMove starts the scan of a move whose turn has come, or adds its result to the planner. It returns an [api.Error] if a
-// node has failed, because the move could then leave files behind.
+// scanBeforeMove starts the scan of a move whose turn has come, or adds its result to the planner. It returns an [api.Error] if the
+// move could leave files behind.
 func (r runner) scanBeforeMove(ctx context.Context, tx pgx.Tx, p *planner) (waiting bool, _ error) {
 	if len(r.Scan.Commands) == 0 {
 		err := r.Scan.start(ctx, r.c, tx, &p.Survey, r.run)
@@ -157,6 +184,9 @@ func (r runner) scanBeforeMove(ctx context.Context, tx pgx.Tx, p *planner) (wait
 	r.Scan = fileScan{}
 	if len(result.failures) > 0 {
 		return false, failure(strings.Join(result.failures, "; ") + "; nothing was changed, so repeat the move")
+	}
+	if gap := result.describeUnstorable(&p.Survey); gap != "" {
+		return false, failure("nothing was changed, because " + gap)
 	}
 	result.addTo(&p.Survey)
 	return false, nil

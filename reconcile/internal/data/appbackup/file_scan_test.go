@@ -1,11 +1,14 @@
 package appbackup
 
 import (
+	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // writeOutsideVolumes gives shop's container on a node data that no report has.
@@ -71,4 +74,41 @@ func TestBackupIsKeptButFailsIfItsScanFails(t *testing.T) {
 	if got := len(m.stored["shop"]); got != 1 {
 		t.Errorf("backups = %d, want 1", got)
 	}
+}
+
+func TestBackupWithoutTheFilesOfCopiesIsIncomplete(t *testing.T) {
+	for name, tt := range map[string]struct {
+		found written.Path
+		want  string
+	}{
+		"data": {written.Path{Path: "/uploads"}, "mesh volume add shop/"},
+		"key":  {written.Path{Path: "/.secret_key", Startup: true}, "mesh scale shop "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMesh(t)
+			m.backUp()
+			h := m.hosts["n1"]
+			tt.found.Resource = container(h.running.ResourcesOf("shop")).ID + ".2"
+			h.unreported = []written.Path{tt.found}
+			h.report()
+
+			m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunFailed, tt.want)
+			listed := do(m, api.BackupList, api.BackupModuleIn{Module: "shop"})
+			if got := listed.Versions[listed.Backups[0].ID].Gaps; !strings.Contains(got, tt.found.Path) {
+				t.Errorf("gaps = %q, want %s", got, tt.found.Path)
+			}
+			if got := m.commands[command.BackupExpire.Name].Keep.Last; got != math.MaxInt32 {
+				t.Errorf("retained backups = %d, want all", got)
+			}
+			m.wantEnd(do(m, api.BackupMove, api.MoveIn{Module: "shop", To: "n4"}), api.RunFailed, tt.want)
+		})
+	}
+}
+
+func TestOtherStartupFilesLeaveABackupComplete(t *testing.T) {
+	m := newMesh(t)
+	m.writeOutsideVolumes("n1", "/uploads")
+	h := m.hosts["n1"]
+	h.unreported = append(h.unreported, written.Path{Resource: h.unreported[0].Resource, Path: "/instance.ini", Startup: true})
+	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunSucceeded)
 }

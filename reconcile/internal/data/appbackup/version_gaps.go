@@ -38,7 +38,11 @@ func (r runner) recordGaps(ctx context.Context, tx pgx.Tx, earlier []api.DataBac
 			}
 		}
 	}
-	if len(r.Version.Gaps) == 0 {
+	gaps := slices.Clone(r.Version.Gaps)
+	if r.FileGap != "" {
+		gaps = append(gaps, r.FileGap)
+	}
+	if len(gaps) == 0 {
 		return nil
 	}
 	summaries, err := readSummaries(ctx, tx, r.Module)
@@ -46,7 +50,8 @@ func (r runner) recordGaps(ctx context.Context, tx pgx.Tx, earlier []api.DataBac
 		return err
 	}
 	r.Version.KeepsEarlier = slices.ContainsFunc(earlier, func(b api.DataBackup) bool { return summaries[b.ID] != nil && summaries[b.ID].Gaps == "" })
-	record.Gaps = store.SanitizeText(strings.Join(r.Version.Gaps, "; "))
+	record.Gaps = store.SanitizeText(strings.Join(gaps, "; "))
+	record.LacksOnlyFiles = len(r.Version.Gaps) == 0
 	return r.storeVersion(ctx, tx, r.ID, record)
 }
 

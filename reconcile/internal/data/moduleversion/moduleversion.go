@@ -25,6 +25,8 @@ type Record struct {
 	Domains   []api.Domain               `json:"domains,omitempty"`
 	Source    Source                     `json:"source,omitzero"`
 	Gaps      string                     `json:"gaps,omitempty"` // see [api.BackupVersion.Gaps]
+	// LacksOnlyFiles is set if Gaps concerns only data outside volumes, so the version itself is complete.
+	LacksOnlyFiles bool `json:"lacksOnlyFiles,omitzero"`
 	// Undeployed is the config that the next deploy would have used, if that is another.
 	Undeployed map[string]Variable `json:"undeployed,omitzero"`
 

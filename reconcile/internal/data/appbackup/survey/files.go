@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -32,14 +33,28 @@ func (s *Survey) Files(module, node string, manifest schema.Manifest) []api.Back
 func (s *Survey) AddWritten(node string, paths []written.Path) {
 	for _, found := range paths {
 		module, container, _ := strings.Cut(found.Resource, "/")
-		discards := func(r api.PathRule) bool {
-			return !r.Keep && r.Container == container && subpath.Within(found.Path, r.Path)
-		}
-		if found.Storable && !slices.ContainsFunc(s.Mesh.PathRules[module], discards) {
+		if found.Storable && !s.discardsWritten(found) {
 			v := schema.Volume{Module: module, Name: written.VolumeName(container, found.Path), InUse: true}
 			s.pending = append(s.pending, api.Volume{Node: node, Volume: v})
 		}
 	}
+}
+
+// Unstorable returns the data and keys among a node's paths that no backup or move can include, such as those of a container with
+// several copies.
+func (s *Survey) Unstorable(paths []written.Path) []written.Path {
+	return slices.DeleteFunc(slices.Clone(paths), func(found written.Path) bool {
+		// Beside storable data, the host also lists the start-up's other files.
+		hasStorable := slices.ContainsFunc(paths, func(other written.Path) bool { return other.Storable && other.Resource == found.Resource })
+		return found.Storable || (found.Startup && hasStorable) || s.discardsWritten(found)
+	})
+}
+
+func (s *Survey) discardsWritten(found written.Path) bool {
+	module, container, _ := strings.Cut(copies.Original(found.Resource), "/")
+	return slices.ContainsFunc(s.Mesh.PathRules[module], func(r api.PathRule) bool {
+		return !r.Keep && r.Container == container && subpath.Within(found.Path, r.Path)
+	})
 }
 
 // MountedFiles returns the volumes and paths of a version of a module on a node.
