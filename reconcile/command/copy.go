@@ -21,4 +21,7 @@ type FileCopy struct {
 	Overwrite    bool     `json:"overwrite,omitzero"`
 	Covered      []string `json:"covered,omitempty"` // the names in Volume or Source that another mount hides
 	RestorePoint string   `json:"restorePoint,omitempty"`
+
+	// Nested has, for a download, the module's other data that is mounted below Path.
+	Nested []FileCopy `json:"nested,omitempty"`
 }

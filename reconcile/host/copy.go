@@ -51,25 +51,33 @@ func (m *dataMachine) copyFiles(ctx context.Context, grant command.TunnelGrant, 
 		return fmt.Errorf("%s is outside the module's data, so it exists only in a running container: %w", t.Path, err)
 	}
 	if !t.Upload && t.container != nil && (t.Within == "" || len(t.Covered) > 0) {
-		return t.send(t.container, path.Join(".", t.Path), stdio)
+		return t.send(t.container, path.Join(".", t.Path), nil, stdio)
 	}
 	data, err := t.openData(ctx)
 	if errors.Is(err, errNoLongerKept) && !t.Upload {
-		return t.send(t.container, path.Join(".", t.Path), stdio)
+		return t.send(t.container, path.Join(".", t.Path), nil, stdio)
 	}
 	if err != nil {
 		return err
 	}
 	defer data.Close()
-	switch {
-	case t.Upload:
+	if t.Upload {
 		return t.receive(data, stdio)
-	case t.carried && t.Within == ".":
-		fmt.Fprintf(stdio.Stderr, "note: the copy has the files that %s has written, and not those of its image\n", t.module)
-	case len(t.Covered) > 0:
-		fmt.Fprintf(stdio.Stderr, "warning: the copy lacks the other mounts below %s; copy each by itself\n", t.Path)
 	}
-	return t.send(data, t.Within, stdio)
+	if t.carried && t.Within == "." {
+		fmt.Fprintf(stdio.Stderr, "note: the copy has the files that %s has written, and not those of its image\n", t.module)
+	}
+	mounts := map[string]filecopy.Place{}
+	for _, nested := range t.Nested { // only a running container has them in place
+		inner := &fileTransfer{FileCopy: nested, machine: m, module: t.module}
+		root, err := inner.openData(ctx)
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		mounts[strings.TrimPrefix(nested.Path, t.Path+"/")] = filecopy.Place{Root: root, Path: inner.Within}
+	}
+	return t.send(data, t.Within, mounts, stdio)
 }
 
 func (m *dataMachine) openContainer(ctx context.Context, resource string) (*os.Root, error) {
@@ -111,11 +119,11 @@ func (t *fileTransfer) openData(ctx context.Context) (*os.Root, error) {
 	return os.OpenRoot(source)
 }
 
-func (t *fileTransfer) send(root *os.Root, name string, stdio stream.Stdio) error {
+func (t *fileTransfer) send(root *os.Root, name string, mounts map[string]filecopy.Place, stdio stream.Stdio) error {
 	if t.Path == "/" || subpath.Within(t.Path, "/proc") || subpath.Within(t.Path, "/sys") {
 		return fmt.Errorf("%s includes the kernel's files; choose another directory, or read one with mesh exec", t.Path)
 	}
-	source, err := filecopy.List(root, name, path.Base(t.Path))
+	source, err := filecopy.ListWithMounts(root, name, path.Base(t.Path), mounts)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s has no %s", t.module, t.Path)
 	}

@@ -112,6 +112,24 @@ func TestReceive(t *testing.T) {
 	}
 }
 
+func TestCopyHasTheFilesOfItsMounts(t *testing.T) {
+	outer := tree{"data/note": "note", "data/photos/hidden": "hidden", "data/settings": ""}.create(t)
+	source, err := ListWithMounts(outer, "data", "data", map[string]Place{
+		"photos":           {tree{"1": "photo", "link": "->1"}.create(t), "."},
+		"photos/new/small": {tree{"within/1": "thumbnail"}.create(t), "within"},
+		"settings":         {tree{"file": "settings"}.create(t), "file"},
+	})
+	must(t, err)
+	var stream bytes.Buffer
+	must(t, source.Send(&stream, nil))
+	root := tree{}.create(t)
+	_, err = Receive(&stream, Destination{Root: root, Path: "copy", Owner: files.KeepOwner})
+	must(t, err)
+	wantTree(t, root, tree{
+		"copy/note": "note", "copy/photos/1": "photo", "copy/photos/link": "->1", "copy/photos/new/small/1": "thumbnail", "copy/settings": "settings",
+	})
+}
+
 func TestInterruptedCopyLeavesNoPartialFile(t *testing.T) {
 	stream, before := tree{"a": strings.Repeat("new", 1000)}.stream(t, "."), tree{"a": "old"}
 	to := Destination{Root: before.create(t), Path: ".", Overwrite: true, Owner: files.KeepOwner}

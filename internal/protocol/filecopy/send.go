@@ -12,6 +12,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/mesh-control/mesh/internal/project/mountdata"
@@ -21,10 +22,16 @@ import (
 // maxNamed is how many files a message names.
 const maxNamed = 3
 
+// Place is a path in a root.
+type Place struct {
+	Root *os.Root
+	Path string
+}
+
 // Source is a file or directory whose entries have been listed.
 type Source struct {
-	root    *os.Root
-	path    string
+	top     Place
+	mounts  map[string]Place // by the name of the entry
 	list    list
 	special []string
 	include func(name string) bool // nil for all entries
@@ -36,14 +43,24 @@ func List(root *os.Root, at, name string) (*Source, error) { return ListSome(roo
 
 // ListSome is like [List], but omits each entry below the path that include rejects, with its contents.
 func ListSome(root *os.Root, at, name string, include func(name string) bool) (*Source, error) {
+	return (&Source{top: Place{root, at}, list: list{name: name}, include: include}).read()
+}
+
+// ListWithMounts is like [List], but reads the entries at some names below the path from other places.
+func ListWithMounts(root *os.Root, at, name string, mounts map[string]Place) (*Source, error) {
+	return (&Source{top: Place{root, at}, list: list{name: name}, mounts: mounts}).read()
+}
+
+func (s *Source) read() (*Source, error) {
+	root := s.top.Root
+	at := s.top.Path
 	info, err := root.Stat(at)
 	if err != nil {
 		return nil, err
 	}
 	if !info.IsDir() && !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is neither a file nor a directory", name)
+		return nil, fmt.Errorf("%s is neither a file nor a directory", s.list.name)
 	}
-	s := &Source{root: root, path: at, list: list{name: name}, include: include}
 	if err := s.add(".", info); err != nil {
 		return nil, err
 	}
@@ -62,7 +79,8 @@ func (s *Source) add(name string, info fs.FileInfo) error {
 		e.kind = tar.TypeReg
 		s.list.bytes += info.Size()
 	case fs.ModeSymlink:
-		link, err := s.root.Readlink(path.Join(s.path, name))
+		place := s.locate(name)
+		link, err := place.Root.Readlink(place.Path)
 		if err != nil {
 			return err
 		}
@@ -72,7 +90,11 @@ func (s *Source) add(name string, info fs.FileInfo) error {
 		if err := s.list.add(e); err != nil {
 			return err
 		}
-		return s.addChildren(name)
+		children, err := s.readNames(name)
+		if err != nil {
+			return err
+		}
+		return s.addChildren(name, children)
 	default:
 		s.special = append(s.special, name)
 		return nil
@@ -80,42 +102,73 @@ func (s *Source) add(name string, info fs.FileInfo) error {
 	return s.list.add(e)
 }
 
-// addChildren does without package io/fs, which refuses names that are not UTF-8.
-func (s *Source) addChildren(name string) error {
+// readNames does without package io/fs, which refuses names that are not UTF-8.
+func (s *Source) readNames(name string) ([]string, error) {
 	dir, err := s.open(name)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	children, err := dir.Readdirnames(0)
-	if dir.Close(); err != nil {
-		return err
+	defer dir.Close()
+	return dir.Readdirnames(0)
+}
+
+// mountedChildren returns the children of a directory that are mounts or lead to one. The directory itself may lack them.
+func (s *Source) mountedChildren(name string) (children []string) {
+	for mount := range s.mounts {
+		if below, ok := strings.CutPrefix(mount, name+"/"); ok || name == "." {
+			child, _, _ := strings.Cut(below, "/")
+			children = append(children, child)
+		}
 	}
+	return children
+}
+
+func (s *Source) addChildren(name string, children []string) error {
+	children = append(children, s.mountedChildren(name)...)
 	slices.Sort(children)
-	for _, child := range children {
+	for _, child := range slices.Compact(children) {
 		if s.include != nil && !s.include(path.Join(name, child)) {
 			continue
 		}
-		info, err := s.root.Lstat(path.Join(s.path, name, child))
-		if err == nil {
-			err = s.add(path.Join(name, child), info)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // otherwise it was deleted meanwhile
+		if err := s.addChild(path.Join(name, child)); err != nil && !errors.Is(err, fs.ErrNotExist) { // otherwise it was deleted meanwhile
 			return err
 		}
 	}
 	return nil
 }
 
-// open does not block if the entry has been replaced with a pipe.
-func (s *Source) open(name string) (*os.File, error) {
-	return s.root.OpenFile(s.pathOf(name), os.O_RDONLY|syscall.O_NONBLOCK, 0)
+func (s *Source) addChild(name string) error {
+	place := s.locate(name)
+	info, err := place.Root.Lstat(place.Path)
+	if errors.Is(err, fs.ErrNotExist) && len(s.mountedChildren(name)) > 0 {
+		if err := s.list.add(entry{name: name, kind: tar.TypeDir, mode: 0o755}); err != nil {
+			return err
+		}
+		return s.addChildren(name, nil)
+	}
+	if err != nil {
+		return err
+	}
+	return s.add(name, info)
 }
 
-func (s *Source) pathOf(name string) string {
+// open does not block if the entry has been replaced with a pipe.
+func (s *Source) open(name string) (*os.File, error) {
+	place := s.locate(name)
+	return place.Root.OpenFile(place.Path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+}
+
+// locate returns the place of an entry, in the innermost mount that has it.
+func (s *Source) locate(name string) Place {
 	if s.list.isJournal(name) {
-		return s.path + name
+		return Place{s.top.Root, s.top.Path + name}
 	}
-	return path.Join(s.path, name)
+	for dir := name; dir != "."; dir = path.Dir(dir) {
+		if mount, found := s.mounts[dir]; found {
+			return Place{mount.Root, path.Join(mount.Path, name[len(dir):])}
+		}
+	}
+	return Place{s.top.Root, path.Join(s.top.Path, name)}
 }
 
 // Warnings describes what the copy will lack.
@@ -145,7 +198,7 @@ func (s *Source) Send(to io.Writer, progress Progress) error {
 	}
 	regular := slices.DeleteFunc(slices.Clone(s.list.entries), func(e entry) bool { return e.kind != tar.TypeReg })
 	for i, e := range regular {
-		watched := databases.only(s.pathOf(e.name))
+		watched := databases.only(s.locate(e.name))
 		if i == len(regular)-1 {
 			watched = databases
 		}

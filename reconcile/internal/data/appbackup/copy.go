@@ -15,7 +15,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -38,8 +37,12 @@ func PlanCopy(ctx context.Context, tx pgx.Tx, in api.TunnelCopyIn) (data api.Bac
 	if grant, err = locateCopy(in, manifest, mounted); err != nil {
 		return data, grant, err
 	}
-	if nested := findNestedData(grant, manifest, mounted); nested != "" && !in.Upload {
-		if err := checkNotStopped(ctx, tx, in, nested); err != nil {
+	for i, nested := range grant.Copy.Nested {
+		if nested.Source == "" {
+			continue
+		}
+		grant.Copy.Nested[i].Source, err = resolvePath(ctx, tx, in.Module, node, nested.Source)
+		if err != nil {
 			return data, grant, err
 		}
 	}
@@ -54,37 +57,6 @@ func PlanCopy(ctx context.Context, tx pgx.Tx, in api.TunnelCopyIn) (data api.Bac
 		grant.Copy.Source, err = resolvePath(ctx, tx, in.Module, node, grant.Copy.Source)
 	}
 	return data, grant, err
-}
-
-// findNestedData returns a path below the copied one at which the container mounts other data, or "".
-func findNestedData(grant command.TunnelGrant, manifest schema.Manifest, data []api.BackupPart) string {
-	for _, r := range manifest.Resources {
-		if r.ID != copies.Original(path.Base(grant.Resource)) {
-			continue
-		}
-		mounts := mountsOf(r, data)
-		for _, target := range slices.Sorted(maps.Keys(mounts)) {
-			if name, below := relativeTo(grant.Copy.Path, target); below && name != "." && mounts[target].within != "" {
-				return target
-			}
-		}
-	}
-	return ""
-}
-
-// checkNotStopped refuses a download that would lack the nested data, which only a running container has in place.
-func checkNotStopped(ctx context.Context, tx pgx.Tx, in api.TunnelCopyIn, nested string) error {
-	stopped, err := inventory.Stopped(ctx, tx)
-	if err != nil {
-		return err
-	}
-	if !slices.Contains(stopped, in.Module) {
-		return nil
-	}
-	return &api.Error{
-		Code: api.CodeBlocked, Message: fmt.Sprintf("%s is stopped, so a copy of %s would lack %s, which is another mount", in.Module, in.Path, nested),
-		Remedy: "first run mesh start " + in.Module + ", or copy paths that have no other mount below them",
-	}
 }
 
 func (p *planner) chooseReplica(t api.Target) (string, error) {
@@ -184,6 +156,9 @@ func (mounts containerMounts) locate(in api.TunnelCopyIn) *command.FileCopy {
 			}
 		} else if name, below := relativeTo(c.Path, target); below {
 			c.Covered = append(c.Covered, path.Join(c.Within, name))
+			if place := mounts[target]; place.within != "" && c.Within != "" && !in.Upload {
+				c.Nested = append(c.Nested, command.FileCopy{Path: target, Volume: place.volume, Source: place.source, Within: place.within})
+			}
 		}
 	}
 	return c

@@ -3,12 +3,14 @@ package appbackup
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -39,25 +41,27 @@ func TestUploadGoesOnlyWhereDataLasts(t *testing.T) {
 	}
 }
 
-func TestDownloadFromAStoppedModuleLacksNoNestedData(t *testing.T) {
+func TestDownloadNamesTheNestedData(t *testing.T) {
 	m := newEmptyMesh(t)
 	m.record(application("shop", "1", func(manifest *schema.Manifest) {
 		manifest.Resources[0].Mounts = []schema.Mount{{Volume: "files", Target: "/data"}, {Volume: "photos", Target: "/data/photos"}}
 		manifest.Resources[0].Tmpfs = []string{"/data/photos/tmp"}
 	}))
 	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
-	download := func(path string) (err error) {
+	m.release(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(true)})
+	for path, want := range map[string][]command.FileCopy{
+		"/data":        {{Path: "/data/photos", Volume: "photos", Within: "."}},
+		"/data/photos": nil,
+	} {
 		m.inTx(func(ctx context.Context, tx pgx.Tx) error {
-			_, _, err = PlanCopy(ctx, tx, api.TunnelCopyIn{Module: "shop", Path: path})
+			_, grant, err := PlanCopy(ctx, tx, api.TunnelCopyIn{Module: "shop", Path: path})
+			if err != nil {
+				return err
+			}
+			if got := grant.Copy.Nested; !reflect.DeepEqual(got, want) {
+				t.Errorf("data below %s = %+v, want %+v", path, got, want)
+			}
 			return nil
 		})
-		return err
-	}
-	m.check(download("/data"))
-
-	m.release(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(true)})
-	m.check(download("/data/photos"))
-	if err, want := download("/data"), "would lack /data/photos"; !strings.Contains(fmt.Sprint(err), want) {
-		t.Errorf("error = %v, want %q", err, want)
 	}
 }
