@@ -3,6 +3,8 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -210,4 +212,21 @@ func TestLongNestedDirectoriesShareTheirFiles(t *testing.T) {
 	c.run("exec", "shop/app", "--", "/app", "remove", "/storage/public/2027/1").wantExit(exitDone)
 	deploy("3", true)
 	c.run("exec", "shop/app", "--", "/app", "test", "/storage/public/2027/1").wantExit(1)
+
+	t.Log("a rollback goes through although each mount has its own file of one name")
+	deploy("4", false)
+	c.run("exec", "shop/app", "--", "/app", "replace", "/storage/public/2", "other photo").wantExit(exitDone)
+	c.run("rollback", "shop", "-y").wantExit(exitDone)
+	c.run("exec", "shop/app", "--", "/app", "cat", "/storage/public/2").wantStdout("later photo")
+
+	t.Log("a download has the inner mount although no container runs")
+	c.run("stop", "shop", "-y").wantExit(exitDone)
+	copied := filepath.Join(t.TempDir(), "storage")
+	c.run("cp", "shop/app:/storage", copied).wantExit(exitDone)
+	if got, err := os.ReadFile(filepath.Join(copied, "public", "2")); string(got) != "later photo" {
+		t.Errorf("downloaded file = %q, %v, want %q", got, err, "later photo")
+	}
+	deploy("5", false)
+	c.run("start", "shop", "-y").wantExit(exitDone)
+	c.run("exec", "shop/app", "--", "/app", "cat", "/storage/public/2").wantStdout("other photo")
 }

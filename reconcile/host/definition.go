@@ -52,6 +52,7 @@ func (u *moduleUpdate) createContainer(ctx context.Context, w DesiredResource) (
 		return "", err
 	}
 	u.warn(handover.describeHidden())
+	u.warn(strings.Join(handover.notes, "; "))
 	if len(w.Mounts) == 0 || !slices.ContainsFunc(u.resources, isPrivateSecretFileWithoutOwner) {
 		return id, nil
 	}

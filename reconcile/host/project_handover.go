@@ -12,6 +12,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/projectdir"
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/dirsync"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
@@ -88,11 +89,25 @@ func (t directoryHandover) linkIntoNested(ctx context.Context, outer schema.Moun
 				return err
 			}
 		}
-		if err := nested.Link(); err != nil {
+		// A rollback returns to mounts that were linked before, and a restore has no predecessor. Neither may be refused.
+		isFirstMerge := wroteToOuter && !nested.IsLinked() && t.isMounted(nested.Inner)
+		conflicts, err := nested.Link(isFirstMerge)
+		if err != nil {
 			return err
+		}
+		if len(conflicts) > 0 {
+			t.notes = append(t.notes, fmt.Sprintf("%s gets %s from the mount at %s; the other version of each stays in %s on the node",
+				t.w.ID, shortlist.Join(conflicts, ", ", 5), inner.Target, path.Join(nested.Outer, below)))
 		}
 	}
 	return nil
+}
+
+// isMounted reports whether one of the module's containers had a directory when the update started.
+func (t directoryHandover) isMounted(dir string) bool {
+	return slices.ContainsFunc(t.plan.snapshot.allContainers(), func(c engine.Container) bool {
+		return slices.ContainsFunc(c.Mounts, func(m engine.Mount) bool { return m.Source == dir })
+	})
 }
 
 // createMountPoints creates the targets of the mounts inside a read-only one, which the engine cannot.

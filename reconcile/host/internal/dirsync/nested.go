@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/project/mountdata"
 )
 
 // Nested is a directory, Inner, that is mounted over the path Below in the directory Outer.
@@ -26,64 +27,74 @@ func (n Nested) IsLinked() bool {
 
 func (n Nested) record() string { return recordsOf(n.Inner) + ".linked" }
 
-// Link adds to Inner the files that it would hide. They are hard links, so a rollback still finds them in Outer. If a
-// container has written a file differently in each place, Link fails without changing anything.
-func (n Nested) Link() error {
+// Link adds to Inner the files that it would hide. They are hard links, so a rollback still finds them in Outer.
+//
+// If a container has written a file differently in each place, each keeps its own, and Link returns the names. With
+// refuseConflicts, it fails instead, without changing anything.
+func (n Nested) Link(refuseConflicts bool) (conflicts []string, _ error) {
 	outer, err := os.OpenRoot(n.Outer)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer outer.Close()
 	if info, err := outer.Lstat(n.Below); err == nil && info.IsDir() {
-		if err := n.linkFrom(outer); err != nil {
-			return fmt.Errorf("merge %s into its own mount: %w", n.Below, err)
+		conflicts, err = n.linkFrom(outer, refuseConflicts)
+		if err != nil {
+			return nil, fmt.Errorf("merge %s into its own mount: %w", n.Below, err)
 		}
 	}
 	var outers []string
 	if err := readRecord(n.record(), &outers); err != nil {
-		return err
+		return nil, err
 	}
-	return files.WriteJSON(n.record(), slices.Compact(slices.Sorted(slices.Values(append(outers, n.Outer)))))
+	return conflicts, files.WriteJSON(n.record(), slices.Compact(slices.Sorted(slices.Values(append(outers, n.Outer)))))
 }
 
-func (n Nested) linkFrom(outer *os.Root) error {
+func (n Nested) linkFrom(outer *os.Root, refuseConflicts bool) (conflicts []string, _ error) {
 	hidden, err := outer.OpenRoot(n.Below)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer hidden.Close()
 	inner, err := os.OpenRoot(n.Inner)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer inner.Close()
-	names, err := n.missingPaths(hidden, inner)
+	names, conflicts, err := n.compare(hidden, inner)
 	if err != nil {
-		return err
+		return nil, err
+	}
+	if refuseConflicts && len(conflicts) > 0 {
+		return nil, fmt.Errorf("each mount has its own %s; delete one of each pair with mesh exec, then deploy again",
+			strings.Join(conflicts[:min(len(conflicts), 10)], ", "))
 	}
 	for _, name := range names {
 		if err := linkEntry(hidden, inner, name); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	dir, err := inner.Open(".")
 	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return unix.Syncfs(int(dir.Fd()))
-}
-
-// missingPaths returns the directories of hidden, parents first, and the files that inner needs.
-func (n Nested) missingPaths(hidden, inner *os.Root) (names []string, _ error) {
-	var outerSynced, innerSynced syncedFingerprints
-	if err := errors.Join(readRecord(recordsOf(n.Outer)+".synced", &outerSynced), readRecord(recordsOf(n.Inner)+".synced", &innerSynced)); err != nil {
 		return nil, err
 	}
-	var conflicts []string
-	err := fs.WalkDir(hidden.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
+	defer dir.Close()
+	return conflicts, unix.Syncfs(int(dir.Fd()))
+}
+
+// compare returns the directories of hidden, parents first, and the files that inner needs. It also returns the paths that were
+// written differently in each.
+func (n Nested) compare(hidden, inner *os.Root) (names, conflicts []string, _ error) {
+	var outerSynced, innerSynced syncedFingerprints
+	if err := errors.Join(readRecord(recordsOf(n.Outer)+".synced", &outerSynced), readRecord(recordsOf(n.Inner)+".synced", &innerSynced)); err != nil {
+		return nil, nil, err
+	}
+	err := fs.WalkDir(hidden.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
+		}
+		if database := mountdata.WithoutJournalSuffix(name); database != name && slices.Contains(conflicts, database) {
+			return nil // the journal would corrupt the other database
 		}
 		present, err := fingerprint(inner, name)
 		if err != nil {
@@ -103,14 +114,13 @@ func (n Nested) missingPaths(hidden, inner *os.Root) (names []string, _ error) {
 			names = append(names, name)
 		default:
 			conflicts = append(conflicts, name)
+			if entry.IsDir() {
+				return fs.SkipDir
+			}
 		}
 		return nil
 	})
-	if err == nil && len(conflicts) > 0 {
-		err = fmt.Errorf("each mount has its own %s; delete one of each pair with mesh exec, then deploy again",
-			strings.Join(conflicts[:min(len(conflicts), 10)], ", "))
-	}
-	return names, err
+	return names, conflicts, err
 }
 
 // linkEntry gives a directory the owner and mode that it has in from, and replaces anything else with a hard link.

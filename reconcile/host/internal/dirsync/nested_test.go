@@ -39,7 +39,7 @@ func TestNestedLinkKeepsEveryWrite(t *testing.T) {
 			if tt.inner != "" {
 				putFile(t, n.Inner, "index.json", tt.inner)
 			}
-			err := n.Link()
+			_, err := n.Link(true)
 			if wantConflict := tt.outer != "" && tt.inner != ""; wantConflict != (err != nil) || (wantConflict && !strings.Contains(err.Error(), "index.json")) {
 				t.Errorf("Link() = %v, want a conflict: %v", err, wantConflict)
 			}
@@ -47,6 +47,28 @@ func TestNestedLinkKeepsEveryWrite(t *testing.T) {
 				t.Errorf("content = %q, want %q", got, tt.want)
 			}
 		})
+	}
+}
+
+func TestNestedLinkLeavesEachDirectoryItsOwnFile(t *testing.T) {
+	project := t.TempDir()
+	n := Nested{Outer: project + "/storage", Below: "public", Inner: project + "/storage%2Fpublic"}
+	for _, name := range []string{"db", "db-wal", "dir/file", "new"} {
+		putFile(t, n.Outer, "public/"+name, "outer")
+	}
+	putFile(t, n.Inner, "db", "inner")
+	putFile(t, n.Inner, "dir", "inner")
+	conflicts, err := n.Link(false)
+	if want := "db dir"; err != nil || strings.Join(conflicts, " ") != want {
+		t.Fatalf("Link() = %q, %v, want %q", conflicts, err, want)
+	}
+	for name, want := range map[string]string{
+		n.Inner + "/db": "inner", n.Inner + "/db-wal": "", n.Inner + "/dir": "inner", n.Inner + "/new": "outer",
+		n.Outer + "/public/db": "outer", n.Outer + "/public/db-wal": "outer", n.Outer + "/public/dir/file": "outer",
+	} {
+		if got, _ := os.ReadFile(name); string(got) != want {
+			t.Errorf("content of %s = %q, want %q", name, got, want)
+		}
 	}
 }
 
