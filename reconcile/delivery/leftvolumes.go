@@ -49,7 +49,7 @@ WHERE node = ANY($1) AND (volumes <> '[]' OR directories <> '[]')`,
 		_ = json.Unmarshal(lists.Volumes, &all) // one node's malformed list must not stop the plans of all
 		for module, after := range next[node] {
 			c := volumeChange{node: node, module: module, after: after, directories: projectdir.Reported(lists.Directories, module)}
-			c.existing = volumes.OfModule(module, all, c.directories)
+			c.existing = projectdir.WithVolumes(module, all, c.directories)
 			if len(c.existing)+len(c.directories) == 0 && !last[node].writesToNode(module) {
 				continue
 			}
@@ -112,7 +112,7 @@ func (p Pushed) hasStorage(module string) bool {
 	var all []schema.Volume
 	_ = json.Unmarshal(p.Report.Inventory[schema.InventoryVolumes], &all) // a node may report none
 	directories := projectdir.Reported(p.Report.Inventory[projectdir.InventoryKey], module)
-	return len(volumes.OfModule(module, all, nil))+len(directories) > 0 || p.writesToNode(module)
+	return len(projectdir.WithVolumes(module, all, nil))+len(directories) > 0 || p.writesToNode(module)
 }
 
 // writesToNode reports whether a container of a module mounts a path of the node writable.

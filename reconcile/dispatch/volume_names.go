@@ -92,11 +92,14 @@ SELECT jsonb_object_agg(node, list) FROM mesh.reports, jsonb_extract_path(body, 
 		return nil, err
 	}
 	for node, list := range reported {
-		for _, dir := range projectdir.Reported(list, module) {
-			name := projectdir.Name(module, dir)
-			if name != "" && !slices.ContainsFunc(volumes, func(v api.Volume) bool { return v.Node == node && v.HasName(name) }) {
-				volumes = append(volumes, api.Volume{Node: node, Volume: schema.Volume{Module: module, Name: name}})
+		var onNode []schema.Volume
+		for _, v := range volumes {
+			if v.Node == node && v.Module == module {
+				onNode = append(onNode, v.Volume)
 			}
+		}
+		for _, dir := range projectdir.WithVolumes(module, onNode, projectdir.Reported(list, module))[len(onNode):] {
+			volumes = append(volumes, api.Volume{Node: node, Volume: dir})
 		}
 	}
 	return volumes, nil

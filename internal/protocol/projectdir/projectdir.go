@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/mesh-control/mesh/schema"
@@ -58,6 +59,18 @@ func NameOf(module string, m schema.Mount) string {
 		return m.Volume
 	}
 	return Name(module, m.Source)
+}
+
+// WithVolumes returns a module's volumes, followed by those of its project directories that are not names of one.
+func WithVolumes(module string, all []schema.Volume, directories []string) []schema.Volume {
+	existing := slices.DeleteFunc(slices.Clone(all), func(v schema.Volume) bool { return v.Module != module })
+	for _, dir := range directories {
+		name := Name(module, dir)
+		if name != "" && !slices.ContainsFunc(existing, func(v schema.Volume) bool { return v.HasName(name) }) {
+			existing = append(existing, schema.Volume{Module: module, Name: name})
+		}
+	}
+	return existing
 }
 
 // Below returns the path of the directory inner within outer, which are names.

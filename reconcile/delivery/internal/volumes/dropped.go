@@ -18,18 +18,6 @@ type Drop struct {
 	Kept string
 }
 
-// OfModule returns a module's volumes, followed by those of its project directories that are not names of one.
-func OfModule(module string, all []schema.Volume, directories []string) []schema.Volume {
-	existing := slices.DeleteFunc(slices.Clone(all), func(v schema.Volume) bool { return v.Module != module })
-	for _, dir := range directories {
-		name := projectdir.Name(module, dir)
-		if name != "" && !slices.ContainsFunc(existing, func(v schema.Volume) bool { return v.HasName(name) }) {
-			existing = append(existing, schema.Volume{Module: module, Name: name})
-		}
-	}
-	return existing
-}
-
 // Dropped returns the mounts whose data no container would see any more, although their own container remains.
 func Dropped(before, after Version, existing []schema.Volume, directories []string) (found []Drop) {
 	was := before.mounts(existing, nil)

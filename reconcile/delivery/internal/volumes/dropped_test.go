@@ -3,6 +3,7 @@ package volumes
 import (
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/protocol/projectdir"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -34,7 +35,7 @@ func TestDroppedFindsDataThatNoContainerSees(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			directories := []string{directory.Source, project + "-files/db"}
-			existing := OfModule("m", []schema.Volume{{Module: "m", Name: "pages"}, {Module: "m", Name: "kept", OtherNames: &[]string{"web:kept:/data"}}}, directories)
+			existing := projectdir.WithVolumes("m", []schema.Volume{{Module: "m", Name: "pages"}, {Module: "m", Name: "kept", OtherNames: &[]string{"web:kept:/data"}}}, directories)
 			var got string
 			for _, d := range Dropped(version(tt.before), version(tt.after), existing, directories) {
 				got += d.Volume + " " + d.Kept
