@@ -63,7 +63,7 @@ func TestChangedMountIsHeldBack(t *testing.T) {
 			}
 		}))
 	}
-	deploy := []string{"deploy", "shop", "--no-build", "-y"}
+	deploy := []string{"deploy", "shop", "--no-build", "--no-backup", "-y"} // the host writes no restore points
 	build("1", "./data")
 	m.run("assign", "shop", "--node", "n1").wantExit(exitDone)
 	m.run(deploy...).wantExit(exitDone)
@@ -229,4 +229,5 @@ func TestLongNestedDirectoriesShareTheirFiles(t *testing.T) {
 	deploy("5", false)
 	c.run("start", "shop", "-y").wantExit(exitDone)
 	c.run("exec", "shop/app", "--", "/app", "cat", "/storage/public/2").wantStdout("other photo")
+	c.run("backup", "restore", "shop", "-y").wantExit(exitFailed).wantStderr("no backup target", ": mesh backup restore shop ")
 }
