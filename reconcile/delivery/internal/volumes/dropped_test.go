@@ -35,7 +35,8 @@ func TestDroppedFindsDataThatNoContainerSees(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			directories := []string{directory.Source, project + "-files/db"}
-			existing := projectdir.WithVolumes("m", []schema.Volume{{Module: "m", Name: "pages"}, {Module: "m", Name: "kept", OtherNames: &[]string{"web:kept:/data"}}}, directories)
+			reported := []schema.Volume{{Module: "m", Name: "pages"}, {Module: "m", Name: "kept", OtherNames: &[]string{"web:kept:/data"}}}
+			existing := projectdir.WithVolumes("m", reported, directories)
 			var got string
 			for _, d := range Dropped(version(tt.before), version(tt.after), existing, directories) {
 				got += d.Volume + " " + d.Kept
