@@ -90,6 +90,54 @@ func TestChangedMountIsHeldBack(t *testing.T) {
 	m.run(deploy...).wantExit(exitDone)
 }
 
+func TestChangedMountDoesNotHoldARollbackBack(t *testing.T) {
+	for name, c := range map[string]struct {
+		earlier  []string // the storage of the first version, which no longer exists
+		rollback string
+		isNewest bool // the first version is the newest build, so the rollback leaves no pin
+	}{
+		"module to a removed volume": {earlier: []string{"pages"}, rollback: "shop"},
+		"node to a removed volume":   {earlier: []string{"pages"}, rollback: "n1"},
+		"module to the newest build": {rollback: "shop", isNewest: true},
+		"node to the newest build":   {rollback: "n1", isNewest: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMesh(t)
+			m.startStoringHost("n1", map[string]any{projectdir.InventoryKey: []string{projectdir.Path("shop", "./data")}})
+			build := func(version string, storage ...string) {
+				m.Hold(builtResult("shop", version, func(manifest *schema.Manifest) {
+					for _, name := range storage {
+						withStorage(manifest, 0, name, "/data", false)
+					}
+				}))
+			}
+			pushedManifest := func() (digest string) {
+				const query = `SELECT body->'modules'->>'shop' FROM mesh.declarations ORDER BY generation DESC LIMIT 1`
+				if err := m.Pool.QueryRow(t.Context(), query).Scan(&digest); err != nil {
+					t.Fatal(err)
+				}
+				return digest
+			}
+			build("1", c.earlier...)
+			m.run("assign", "shop", "--node", "n1").wantExit(exitDone)
+			m.run("deploy", "shop", "--no-build", "-y").wantExit(exitDone)
+			want := pushedManifest()
+			build("2", "./data")
+			m.run("deploy", "shop", "--no-build", "-y").wantExit(exitDone)
+			if c.isNewest {
+				build("1")
+				m.run("deploy", "shop", "--no-build", "-y").wantExit(exitBlocked)
+			}
+
+			m.run("rollback", c.rollback, "-y").wantExit(exitDone)
+			if got := pushedManifest(); got != want {
+				t.Errorf("manifest after the rollback = %s, want %s", got, want)
+			}
+			m.run("stop", "shop", "-y").wantExit(exitDone)
+		})
+	}
+}
+
 // The kinds of storage that a container can have at a path.
 const (
 	inVolume    = "volume"

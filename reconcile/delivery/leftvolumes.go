@@ -48,6 +48,9 @@ WHERE node = ANY($1) AND (volumes <> '[]' OR directories <> '[]')`,
 		var all []schema.Volume
 		_ = json.Unmarshal(lists.Volumes, &all) // one node's malformed list must not stop the plans of all
 		for module, after := range next[node] {
+			if last[node].Modules[module] == after { // the node has been sent it, so it is too late to hold it back
+				continue
+			}
 			c := volumeChange{node: node, module: module, after: after, directories: projectdir.Reported(lists.Directories, module)}
 			c.existing = volumes.OfModule(module, all, c.directories)
 			if len(c.existing)+len(c.directories) == 0 && !last[node].writesToNode(module) {
@@ -83,7 +86,7 @@ WHERE node = ANY($1) AND (volumes <> '[]' OR directories <> '[]')`,
 	return changes, nil
 }
 
-// findDropped sets c.dropped. A rollback may remove the mounts that the later version has added.
+// findDropped sets c.dropped.
 func (c *volumeChange) findDropped(ctx context.Context, q inventory.Queryer) error {
 	if ownmodules.IsShipped(c.module) {
 		return nil
@@ -91,11 +94,6 @@ func (c *volumeChange) findDropped(ctx context.Context, q inventory.Queryer) err
 	c.dropped = volumes.Dropped(c.was, c.will, c.existing, c.directories)
 	if len(c.dropped) == 0 {
 		return nil
-	}
-	rollsBack, err := isRollback(ctx, q, c.node, c.module, c.after)
-	if err != nil || rollsBack {
-		c.dropped = nil
-		return err
 	}
 	paths, err := inventory.ReadPaths(ctx, q, c.module)
 	if err != nil {
@@ -124,13 +122,6 @@ func (p Pushed) writesToNode(module string) bool {
 		}
 	}
 	return false
-}
-
-// isRollback reports whether a module is pinned to a manifest that the node has run before.
-func isRollback(ctx context.Context, q inventory.Queryer, node, module, manifest string) (bool, error) {
-	return store.Value[bool](ctx, q, "look up the earlier versions of module "+module+" on node "+node, `
-SELECT EXISTS (SELECT FROM mesh.assignments WHERE (node, module, pinned) = ($1, $2, $3) AND (rolled_back <> '' OR EXISTS (
-  SELECT FROM mesh.declarations WHERE node = $1 AND body->'modules'->>$2::text = $3 AND outcome = 'applied')))`, node, module, manifest)
 }
 
 // lastManifestOn returns the manifest of a module that a node runs, or had before the module was removed from it.
@@ -187,15 +178,6 @@ func (c volumeChange) blocked() *api.Blocked {
 // CheckVolumes holds back a manifest that would leave a module's volume on a node behind and start on an empty one. It
 // only warns if the other volume exists.
 func CheckVolumes(ctx context.Context, q inventory.Queryer, last Pushed, module, manifest string) (_ *api.Blocked, warnings []string, _ error) {
-	return checkVolumes(ctx, q, last, module, manifest, false)
-}
-
-// CheckRollbackVolumes is [CheckVolumes] for a rollback, which has no pin if it returns to the newest build.
-func CheckRollbackVolumes(ctx context.Context, q inventory.Queryer, last Pushed, module, manifest string) (_ *api.Blocked, warnings []string, _ error) {
-	return checkVolumes(ctx, q, last, module, manifest, true)
-}
-
-func checkVolumes(ctx context.Context, q inventory.Queryer, last Pushed, module, manifest string, rollsBack bool) (_ *api.Blocked, warnings []string, _ error) {
 	if !last.hasStorage(module) { // saves a query for each replica
 		return nil, nil, nil
 	}
@@ -212,14 +194,14 @@ func checkVolumes(ctx context.Context, q inventory.Queryer, last Pushed, module,
 				r.New.Container, r.New.Kind(), r.New.Volume, r.New.Target, r.Old.Kind(), r.Old.Volume))
 		}
 	}
-	if rollsBack {
-		changes[0].dropped = nil
-	}
 	return changes[0].blocked(), warnings, nil
 }
 
 // findLeftVolumes is [CheckVolumes] for a push. It returns the reasons by node and module.
 func (in pushInputs) findLeftVolumes(ctx context.Context, q inventory.Queryer) (map[string]map[string]api.Blocked, error) {
+	if in.rollsBack {
+		return nil, nil
+	}
 	next := map[string]map[string]string{}
 	held := map[string]map[string]api.Blocked{}
 	for node, composed := range in.composed {

@@ -26,6 +26,7 @@ type pushScope struct {
 	unfinished Unfinished
 	linked     map[string]api.Blocked // by module; see [readPushScope]
 	selection  *selection             // nil for a push of every module
+	rollsBack  bool                   // the push rolls a node back, so no volume holds a module back
 }
 
 // readPushScope finds the modules that must stay as they are because a push leaves out another. nodes is nil for a push to all.

@@ -122,6 +122,10 @@ func (d *Delivery) PushAtOnce(ctx context.Context, c *extension.MethodContext, p
 	if err != nil {
 		return nil, err
 	}
+	return d.sendReviewed(ctx, c, reviewed)
+}
+
+func (d *Delivery) sendReviewed(ctx context.Context, c *extension.MethodContext, reviewed []Reviewed) ([]api.NodePush, error) {
 	var results []api.NodePush
 	var retried []string
 	for batch := range slices.Chunk(reviewed, batchSize) {

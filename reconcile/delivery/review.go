@@ -37,15 +37,19 @@ func (d *Delivery) ReadSelected(ctx context.Context, q inventory.Queryer, select
 
 // reviewPlans decides what each node may be sent. If lock is set, it locks the nodes in name order.
 func (d *Delivery) reviewPlans(ctx context.Context, q inventory.Queryer, selected *selection, plans map[string]string, retry, lock bool) ([]Reviewed, error) {
-	names := slices.Sorted(maps.Keys(plans))
-	scope, err := d.readScope(ctx, q, selected, names, retry)
+	scope, err := d.readScope(ctx, q, selected, slices.Sorted(maps.Keys(plans)), retry)
 	if err != nil {
 		return nil, err
 	}
+	return scope.reviewPlans(ctx, q, plans, retry, lock)
+}
+
+func (s pushScope) reviewPlans(ctx context.Context, q inventory.Queryer, plans map[string]string, retry, lock bool) ([]Reviewed, error) {
+	names := slices.Sorted(maps.Keys(plans))
 	var all []Reviewed
 	var compactor splice.Compactor
 	for nodes := range slices.Chunk(names, batchSize) {
-		in, err := readPushInputs(ctx, q, nodes, scope, lock)
+		in, err := readPushInputs(ctx, q, nodes, s, lock)
 		if err != nil {
 			return nil, err
 		}

@@ -46,7 +46,8 @@ func (d *Delivery) planRollback(ctx context.Context, c *extension.MethodContext,
 		if err != nil {
 			return err
 		}
-		inputs, err := readPushInputs(ctx, c.Tx, []string{in.Node}, pushScope{unfinished: Unfinished{Scaled: unfinished.Scaled}}, false)
+		scope := pushScope{unfinished: Unfinished{Scaled: unfinished.Scaled}, rollsBack: true}
+		inputs, err := readPushInputs(ctx, c.Tx, []string{in.Node}, scope, false)
 		if err != nil {
 			return err
 		}
@@ -75,7 +76,16 @@ func (d *Delivery) rollBackNode(ctx context.Context, c *extension.MethodContext,
 				Remedy: fmt.Sprintf("mesh rollback %s --to %d shows the current plan", in.Node, state.generation),
 			}
 		}
-		all, err := d.PushAtOnce(ctx, c, map[string]string{in.Node: state.composedHash}, true)
+		scope, err := d.readScope(ctx, c.Tx, nil, []string{in.Node}, true)
+		if err != nil {
+			return err
+		}
+		scope.rollsBack = true
+		reviewed, err := scope.reviewPlans(ctx, c.Tx, map[string]string{in.Node: state.composedHash}, true, true)
+		if err != nil {
+			return err
+		}
+		all, err := d.sendReviewed(ctx, c, reviewed)
 		if err != nil {
 			return err
 		}

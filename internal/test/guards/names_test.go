@@ -40,7 +40,7 @@ var unavoidableNames = map[string]string{
 		reconcile/delivery.AddressMove.InvolvedNodes reconcile/delivery.AddressMove.Nodes reconcile/delivery.AddressMove.Provider
 		reconcile/delivery.Update.Partners reconcile/delivery.ReadTrouble reconcile/delivery.RequestReports`,
 	"no manual shows them, so they may change in any release": `
-		reconcile/compose.ProtectedModule reconcile/delivery.CheckRollbackVolumes reconcile/host/engine.Engine.EnsureBoundVolume
+		reconcile/compose.ProtectedModule reconcile/host/engine.Engine.EnsureBoundVolume
 		reconcile/inventory.NewReplica reconcile/inventory.NewReplica.Check reconcile/inventory.NewReplica.Module
 		reconcile/inventory.NewReplica.Named reconcile/inventory.NewReplica.Present reconcile/secrets.Config.DeployedManifests`,
 }

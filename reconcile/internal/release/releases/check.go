@@ -170,13 +170,12 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 }
 
 func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node string) (*api.Blocked, error) {
-	check := delivery.CheckVolumes
-	if p.Kind == api.ReleaseRollback {
-		check = delivery.CheckRollbackVolumes
-	}
-	blocked, warnings, err := check(ctx, q, p.last[node], p.Module, p.Targets[node].state().Modules[p.Module])
+	blocked, warnings, err := delivery.CheckVolumes(ctx, q, p.last[node], p.Module, p.Targets[node].state().Modules[p.Module])
 	if err != nil {
 		return nil, err
+	}
+	if p.Kind == api.ReleaseRollback { // the data stays in its volumes, which the plan names
+		blocked = nil
 	}
 	if blocked = cmp.Or(blocked, p.checkKeptBeforeJobs(node)); blocked != nil {
 		return blocked, nil
