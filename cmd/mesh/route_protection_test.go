@@ -190,6 +190,32 @@ func TestRollbackToAnotherHostNameKeepsTheNarrowerList(t *testing.T) {
 	}
 }
 
+func TestSignInModuleRollsBackToAVersionWithTwoContainers(t *testing.T) {
+	m := newWikiMesh(t)
+	build := func(version string, hasAdmin bool) {
+		m.Hold(builtResult("login", version, func(manifest *schema.Manifest) {
+			admin := manifest.Resources[0]
+			admin.ID = "admin"
+			admin.Routes = []schema.Route{{Host: "admin.test", Port: 4180}}
+			manifest.Resources[0].Routes = []schema.Route{{Host: "login.test", Port: 4180}}
+			if hasAdmin {
+				manifest.Resources = append(manifest.Resources, admin)
+			}
+		}))
+	}
+	build("2", true)
+	m.mustRun("assign login --node n1", "deploy login --no-build -y")
+	build("3", false)
+	m.mustRun("deploy login --no-build -y", "route protect wiki --auth login --deploy -y", "rollback login -y")
+	m.wantStatus("wiki.test", "/", 401)
+	m.wantStatus("login.test", "/", 200)
+	m.wantStatus("admin.test", "/", 404) // the ingress would ask it, and it may admit everyone
+
+	m.run("deploy", "login", "--keep-build", "-y").wantExit(exitBlocked).wantStderr("has routes to several containers")
+	m.mustRun("route protect wiki --auth login --auth-host login.test --deploy -y", "deploy login --keep-build -y")
+	m.wantStatus("admin.test", "/", 200)
+}
+
 func TestProtectionOfAnUnknownHostAndRemovalOfAProtectedDomainAreRefused(t *testing.T) {
 	m := newWikiMesh(t)
 	apply := func(fields string) result {

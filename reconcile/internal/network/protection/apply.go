@@ -46,7 +46,13 @@ type protectedRoute struct {
 }
 
 // Protect returns a module's routes with the IDs that they require. It adds a route for each protected path that has none.
+// A release that [Set.Check] does not hold back loses the routes that would make a sign-in ambiguous.
 func (s Set) Protect(m Module) (routes []Route) {
+	if s.KeepsDeployed {
+		for _, user := range s.SignInUsers(m.Module) {
+			m.Routes = m.withoutAmbiguousSignIn(*user.Auth)
+		}
+	}
 	for _, r := range s.apply(m) {
 		r.PasswordID = r.ids().String()
 		routes = append(routes, r.Route)

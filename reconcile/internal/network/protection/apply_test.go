@@ -161,3 +161,35 @@ func TestSignInModuleWithoutItsRouteCanRollBack(t *testing.T) {
 		t.Errorf("obstacles to a rollback = %+v, want none", blocked)
 	}
 }
+
+func TestRollbackOfASignInModuleLeavesAtMostOneServerToAsk(t *testing.T) {
+	proxy := routeTo("proxy", "login.test", "/")
+	admin := routeTo("admin", "admin.test", "/")
+	served := []Claim{{"login", "login.test", "/"}}
+	for name, c := range map[string]struct {
+		routes []Route
+		claims []Claim
+		want   string
+	}{
+		"one server":           {routes: []Route{proxy, routeTo("proxy", "www.test", "/")}, want: "login.test/ www.test/"},
+		"one is asked now":     {routes: []Route{proxy, admin}, claims: served, want: "login.test/"},
+		"neither is asked now": {routes: []Route{proxy, admin}},
+		"both are served":      {routes: []Route{proxy, admin}, claims: append(served, Claim{"login", "admin.test", "/"})},
+		"shorter and other paths": {
+			routes: []Route{proxy, admin, routeTo("admin", "admin.test", "/check"), routeTo("admin", "admin.test", "/users")},
+			claims: append(served, Claim{"login", "admin.test", "/"}), want: "login.test/ admin.test/users",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			auth := &api.RouteAuth{Module: "login", Path: "/check"}
+			set := Set{Entries: []Entry{{Target: "shop", ID: "auth-a", Auth: auth}}, KeepsDeployed: true}
+			var got []string
+			for _, r := range set.Protect(Module{Module: "login", Routes: c.routes, Claims: c.claims}) {
+				got = append(got, r.Host+r.Prefix())
+			}
+			if strings.Join(got, " ") != c.want {
+				t.Errorf("routes = %q, want %q", got, c.want)
+			}
+		})
+	}
+}

@@ -27,12 +27,11 @@ var (
 // Check returns why a version of a module must be held back, without the reason code. resources are the composed ones. A release that
 // keeps the deployed entries, such as a rollback, is not held back for them: [Set.Protect] closes the routes that are in doubt.
 func (s Set) Check(m Module, resources []schema.Resource) []api.Blocked {
-	blocked := s.checkSignInUsers(m.Module, resources)
 	if s.KeepsDeployed {
-		return blocked
+		return nil
 	}
 	applied := s.apply(m)
-	return slices.Concat(s.checkSelectors(m, applied), checkPassed(m, applied), blocked)
+	return slices.Concat(s.checkSelectors(m, applied), checkPassed(m, applied), s.checkSignInUsers(m.Module, resources))
 }
 
 // checkSelectors reports the module's entries that do not protect what they name.
@@ -129,12 +128,11 @@ func (s Set) CheckHostRemoval(module, host string) error {
 	}
 }
 
-// checkSignInUsers reports the entries that could not ask a sign-in module. Without a route, the ingress answers 503, so that does not
-// stop a rollback.
+// checkSignInUsers reports the entries that could not ask a sign-in module.
 func (s Set) checkSignInUsers(module string, resources []schema.Resource) (blocked []api.Blocked) {
 	for _, user := range s.SignInUsers(module) {
 		err := CheckSignInRoute(*user.Auth, resources)
-		if err == nil || (s.KeepsDeployed && errors.Is(err, ErrNoSignInRoute)) {
+		if err == nil {
 			continue
 		}
 		blocked = append(blocked, api.Blocked{
@@ -188,11 +186,11 @@ func CheckSignInRoute(auth api.RouteAuth, resources []schema.Resource) error {
 		container string
 		route     schema.Route
 	}
-	path, _, _ := strings.Cut(cmp.Or(auth.Path, "/"), "?")
+	path := askedPath(auth)
 	byHost := map[string]destination{}
 	for _, resource := range resources {
 		for _, route := range resource.Routes {
-			matches := (auth.Host == "" || auth.Host == route.Host) && covers(route.Prefix(), path)
+			matches := mayBeAsked(auth, route)
 			if longest, found := byHost[route.Host]; matches && (!found || len(route.Prefix()) > len(longest.route.Prefix())) {
 				byHost[route.Host] = destination{resource.ID, route}
 			}
@@ -211,4 +209,42 @@ func CheckSignInRoute(auth api.RouteAuth, resources []schema.Resource) error {
 		return nil
 	}
 	return fmt.Errorf("%s %w for %s", auth.Module, ErrAmbiguousSignInRoute, path)
+}
+
+func askedPath(auth api.RouteAuth) string {
+	path, _, _ := strings.Cut(cmp.Or(auth.Path, "/"), "?")
+	return path
+}
+
+// mayBeAsked reports whether a sign-in module's route gets the requests of auth, unless its host name has a longer one.
+func mayBeAsked(auth api.RouteAuth, route schema.Route) bool {
+	return (auth.Host == "" || auth.Host == route.Host) && covers(route.Prefix(), askedPath(auth))
+}
+
+// withoutAmbiguousSignIn returns a sign-in module's routes without those that would let the ingress ask a second server. The routes
+// that it asks now stay. If none does, it answers 503.
+func (m Module) withoutAmbiguousSignIn(auth api.RouteAuth) []Route {
+	if !isAmbiguous(auth, m.Routes) {
+		return m.Routes
+	}
+	newHosts := map[string]bool{}
+	for _, r := range m.Routes {
+		if m.isNew(r) && mayBeAsked(auth, r.Route) && m.serves(r, askedPath(auth)) {
+			newHosts[r.Host] = true
+		}
+	}
+	// The shorter routes of a host name go too, because they would be asked instead.
+	routes := slices.DeleteFunc(slices.Clone(m.Routes), func(r Route) bool { return newHosts[r.Host] && mayBeAsked(auth, r.Route) })
+	if !isAmbiguous(auth, routes) {
+		return routes
+	}
+	return slices.DeleteFunc(routes, func(r Route) bool { return mayBeAsked(auth, r.Route) })
+}
+
+func isAmbiguous(auth api.RouteAuth, routes []Route) bool {
+	var resources []schema.Resource
+	for _, r := range routes {
+		resources = append(resources, schema.Resource{ID: r.Container, Routes: []schema.Route{r.Route}})
+	}
+	return errors.Is(CheckSignInRoute(auth, resources), ErrAmbiguousSignInRoute)
 }
