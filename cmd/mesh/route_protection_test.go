@@ -179,6 +179,33 @@ func TestProtectionFollowsARenamedRouteButNotAnAddedOne(t *testing.T) {
 	}
 }
 
+func TestRollbackToAnotherHostNameAdmitsNobodyElse(t *testing.T) {
+	for name, c := range map[string]struct{ module, host, rollback string }{
+		"password":      {"--user team PASSWORD", "--user boss PASSWORD", "wiki --to v1"},
+		"disjoint list": {"--from 192.0.2.0/24", "--from 198.51.100.7", "wiki --to v1"},
+		"sign-in":       {"--auth login", "--auth login/staff", "wiki --to v1"},
+		"node":          {"--from 192.0.2.0/24", "--from 198.51.100.7", "n1 --to GENERATION"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newWikiMesh(t)
+			expand := strings.NewReplacer("PASSWORD", m.withPassword, "GENERATION", fmt.Sprint(m.Node("n1").Pushed)).Replace
+			m.repo.Write("app/module.json", fmt.Sprintf(`{"name": "wiki", "artifacts": {"app": {"kind": "upstream", "reference": "%s/app:1"}},
+				"resources": [{"id": "run", "type": "container", "artifact": "app", "routes": [{"host": "new.test", "port": 80}]},
+				{"id": "docs", "type": "container", "artifact": "app", "routes": [{"host": "docs.test", "port": 80}]}]}`, m.host))
+			m.repo.Commit("Change the host names")
+			m.mustRun(expand("route protect wiki "+c.module), "deploy wiki -y", expand("route protect wiki --host new.test --deploy -y "+c.host))
+			want, _ := requiredFor(m.applied()["n1"], "new.test", "/")
+			for _, command := range []string{expand("rollback " + c.rollback), "stop wiki", "start wiki", "deploy wiki --keep-build"} {
+				m.mustRun(command + " -y")
+				if got, isRouted := requiredFor(m.applied()["n1"], "wiki.test", "/"); isRouted && got != want {
+					t.Fatalf("after %s, wiki.test requires %q, want %q", command, got, want)
+				}
+			}
+			m.wantStatus("new.test", "/", 404)
+		})
+	}
+}
+
 func TestRollbackToAnotherHostNameKeepsTheNarrowerList(t *testing.T) {
 	m := newWikiMesh(t)
 	m.commitAs("wiki", "new.test")
@@ -362,8 +389,7 @@ func (m *protectedLife) promote() {
 func (m *protectedLife) rollBack() {
 	earlier := m.served
 	m.changeHost()
-	m.mustRun("rollback " + m.name + " -y")
-	m.served = earlier
+	m.wantSameProtection(earlier, "rollback "+m.name+" -y")
 }
 
 func (m *protectedLife) restore() {
@@ -371,8 +397,18 @@ func (m *protectedLife) restore() {
 	m.changeHost()
 	var listed api.DataBackups
 	m.must(json.Unmarshal([]byte(m.mustRun("backup ls "+m.name+" -o json").stdout), &listed))
-	m.mustRun("backup restore " + m.name + " " + listed.Points[0].ID + " --with-version -y")
+	m.wantSameProtection(earlier, "backup restore "+m.name+" "+listed.Points[0].ID+" --with-version -y")
+}
+
+// wantSameProtection runs a command that returns to an earlier host name, which must require exactly what the present one does.
+func (m *protectedLife) wantSameProtection(earlier, command string) {
+	m.t.Helper()
+	want, _ := requiredFor(m.applied()["n1"], m.served, "/admin/users")
+	m.mustRun(command)
 	m.served = earlier
+	if got, _ := requiredFor(m.applied()["n1"], earlier, "/admin/users"); got != want {
+		m.t.Fatalf("after %s, %s requires %q, want %q", command, earlier, got, want)
+	}
 }
 
 func (m *protectedLife) rename() {

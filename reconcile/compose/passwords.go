@@ -87,6 +87,13 @@ func (e referenceExpander) withRoutes(routes []protection.Route) protection.Modu
 		hosts[r.Host] = true
 		hosts[strings.TrimPrefix(r.Host, module.Environment+".")] = true
 	}
+	if mesh.Protections.KeepsDeployed {
+		for host, name := range mesh.HostNames {
+			if slices.ContainsFunc(name.Claims, func(c RouteClaim) bool { return c.Module == e.module }) {
+				hosts[host] = true
+			}
+		}
+	}
 	for host := range hosts {
 		for _, claim := range mesh.HostNames[host].Claims {
 			module.Claims = append(module.Claims, protection.Claim(claim))

@@ -24,14 +24,13 @@ const protectionsSQL = `
 WITH used AS (` + deployedProtectionsSQL + `),
 deployed AS (SELECT DISTINCT module, id FROM used WHERE state <> 'dropped'),
 entry AS (
-  SELECT id, previews, target, host, path, removed, false AS opens, NULL::jsonb AS auth, NULL::jsonb AS ranges FROM mesh.operator_passwords
+  SELECT id, previews, target, host, path, removed, false AS opens, NULL::jsonb AS auth FROM mesh.operator_passwords
   UNION ALL SELECT id, previews, target, host, path, removed, kind LIKE 'open-%',
-    CASE WHEN NOT removed OR id IN (SELECT id FROM used WHERE state = 'current') THEN spec->'auth' END,
-    CASE WHEN target IN (SELECT target FROM mesh.route_conditions WHERE kind = 'from' AND host <> '') THEN spec->'from' END FROM mesh.route_conditions)
+    CASE WHEN NOT removed OR id IN (SELECT id FROM used WHERE state = 'current') THEN spec->'auth' END FROM mesh.route_conditions)
 SELECT jsonb_build_object(
   'Entries', (SELECT jsonb_agg(
       jsonb_build_object('ID', id, 'previews', previews, 'target', target, 'host', host, 'path', path, 'Removed', removed, 'Opens', opens,
-        'Auth', auth, 'From', ranges)
+        'Auth', auth)
       ORDER BY previews, target, length(path) DESC, path, host DESC, removed, id)
     FROM entry WHERE NOT removed OR id IN (SELECT id FROM deployed)),
   'Served', (SELECT jsonb_agg(route || jsonb_build_object('Module', module, 'Container', container, 'ModuleRemoved', module_removed)

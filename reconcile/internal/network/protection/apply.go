@@ -1,9 +1,6 @@
 package protection
 
-import (
-	"net/netip"
-	"slices"
-)
+import "slices"
 
 // rule is an entry as it applies to one route.
 type rule struct {
@@ -11,32 +8,6 @@ type rule struct {
 	path string // it covers this path, and those below it
 	// openCommand is set if the entry is that of a module whose place the route takes. It lets the route do without the entry.
 	openCommand string
-	movedHost   bool // the entry names another host, whose pages the route may now serve
-}
-
-// narrows reports whether r is the list of a moved host name, and admits only addresses that the module's own list admits.
-func (r rule) narrows(other rule) bool {
-	if !r.movedHost || len(r.From) == 0 || other.Host != "" || other.Target != r.Target || !covers(other.path, r.path) {
-		return false
-	}
-	allowed := parseRanges(other.From)
-	for _, inner := range parseRanges(r.From) {
-		if !slices.ContainsFunc(allowed, func(outer netip.Prefix) bool { return outer.Bits() <= inner.Bits() && outer.Contains(inner.Addr()) }) {
-			return false
-		}
-	}
-	return true
-}
-
-func parseRanges(list []string) (ranges []netip.Prefix) {
-	for _, text := range list {
-		parsed, _ := netip.ParsePrefix(text) // an invalid range contains nothing, and is within nothing
-		if address, err := netip.ParseAddr(text); err == nil {
-			parsed = netip.PrefixFrom(address, address.BitLen())
-		}
-		ranges = append(ranges, parsed)
-	}
-	return ranges
 }
 
 // protectedRoute is a route, and the rule of each kind that it requires.
@@ -127,7 +98,7 @@ func (m Module) fitRules(r Route, all []rule) (rules []rule, paths []string) {
 	return append(rules, widened...), slices.Compact(paths)
 }
 
-// choose gives a route the first rule of each kind that covers it, and prefers those that are kept, and then a narrower list.
+// choose gives a route the first rule of each kind that covers it, and prefers those that are kept.
 func (s Set) choose(module string, r Route, rules []rule) protectedRoute {
 	chosen := protectedRoute{Route: r}
 	for _, rule := range rules {
@@ -137,7 +108,7 @@ func (s Set) choose(module string, r Route, rules []rule) protectedRoute {
 		present := &chosen.rules[rule.Kind()]
 		keepsRule := s.keeps(module, rule.Entry)
 		keepsPresent := s.keeps(module, present.Entry)
-		if present.ID == "" || (keepsRule && !keepsPresent) || (keepsRule == keepsPresent && rule.narrows(*present)) {
+		if present.ID == "" || (keepsRule && !keepsPresent) {
 			*present = rule
 		}
 	}

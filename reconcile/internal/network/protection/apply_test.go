@@ -17,9 +17,7 @@ func stripping(r Route) Route {
 	return r
 }
 
-func list(id, host, from string) Entry {
-	return Entry{Target: "shop", Host: host, ID: id, From: []string{from}}
-}
+func list(id, host string) Entry { return Entry{Target: "shop", Host: host, ID: id} }
 
 func served(module string, r Route, ids string) []ServedRoute {
 	r.PasswordID = ids
@@ -89,13 +87,18 @@ func TestProtectClosesRoutesWhoseNamesChange(t *testing.T) {
 			module: Module{Subject: shop, Routes: []Route{www}, Claims: []Claim{{"shop", "www.test", "/"}}},
 			want:   "web:www.test/=", held: ErrNoRoute.Error(),
 		},
-		"a narrower moved list replaces the module's": {
-			set:    Set{Entries: []Entry{list("from-desk", "old.test", "192.0.2.7"), list("from-office", "", "192.0.2.0/24")}},
-			module: Module{Subject: shop, Routes: []Route{root}},
+		"a list that a rollback has moved stays": {
+			set:    Set{Entries: []Entry{list("from-desk", "old.test"), list("from-office", "")}, Served: served("shop", root, "from-desk")},
+			module: Module{Subject: shop, Routes: []Route{root}, Claims: []Claim{{"shop", "shop.test", "/"}}},
 			want:   "web:shop.test/=from-desk",
 		},
-		"a wider moved list does not replace the module's": {
-			set:    Set{Entries: []Entry{list("from-all", "old.test", "0.0.0.0/0"), list("from-office", "", "192.0.2.0/24")}},
+		"the host name's own list replaces a moved one": {
+			set:    Set{Entries: []Entry{list("from-desk", "www.test"), list("from-own", "shop.test")}, Served: served("shop", root, "from-desk")},
+			module: Module{Subject: shop, Routes: []Route{root}, Claims: []Claim{{"shop", "shop.test", "/"}}},
+			want:   "web:shop.test/=from-own", held: ErrNoRoute.Error(),
+		},
+		"a moved list does not replace the module's": {
+			set:    Set{Entries: []Entry{list("from-all", "old.test"), list("from-office", "")}},
 			module: Module{Subject: shop, Routes: []Route{root}},
 			want:   "web:shop.test/=from-office", held: ErrNoRoute.Error(),
 		},
@@ -147,6 +150,53 @@ func TestProtectClosesRoutesWhoseNamesChange(t *testing.T) {
 				t.Errorf("routes = %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+func TestRollbackGivesANewHostNameWhatItsPagesRequireNow(t *testing.T) {
+	staff := routeTo("web", "staff.test", "/")
+	old := routeTo("web", "old.test", "/")
+	docs := routeTo("docs", "docs.test", "/")
+	for _, prefix := range []string{"id-", FromPrefix, AuthPrefix} {
+		for name, c := range map[string]struct {
+			routes   []Route
+			hasDocs  bool // a second host name is served, with the module's entry
+			isPublic bool // a second host name is served, and the module has no entry
+			want     string
+		}{
+			"renamed":                   {routes: []Route{old}, want: "old.test=host"},
+			"renamed beside another":    {routes: []Route{old, docs}, hasDocs: true, want: "old.test=host docs.test=module"},
+			"both renamed":              {routes: []Route{old, routeTo("docs", "man.test", "/")}, hasDocs: true, want: "old.test=host man.test=module"},
+			"container renamed too":     {routes: []Route{routeTo("app", "old.test", "/"), docs}, hasDocs: true, want: "old.test=host docs.test=module"},
+			"added to the only one":     {routes: []Route{staff, old}, want: "staff.test=host old.test=host"},
+			"the open one was renamed":  {routes: []Route{staff, old}, isPublic: true, want: "staff.test=host old.test="},
+			"the other one was renamed": {routes: []Route{staff, routeTo("docs", "man.test", "/")}, hasDocs: true, want: "staff.test=host man.test=module"},
+		} {
+			t.Run(prefix+name, func(t *testing.T) {
+				set := Set{
+					Entries: []Entry{list(prefix+"host", "staff.test")}, Served: served("shop", staff, prefix+"host"),
+					Deployed: map[string][]string{"shop": {prefix + "host"}}, KeepsDeployed: true,
+				}
+				module := Module{Module: "shop", Routes: c.routes, Claims: []Claim{{"shop", "staff.test", "/"}}}
+				if !c.isPublic {
+					set.Entries = append(set.Entries, list(prefix+"module", ""))
+				}
+				if c.hasDocs {
+					set.Served = append(set.Served, served("shop", docs, prefix+"module")...)
+					set.Deployed["shop"] = append(set.Deployed["shop"], prefix+"module")
+				}
+				if c.hasDocs || c.isPublic {
+					module.Claims = append(module.Claims, Claim{"shop", "docs.test", "/"})
+				}
+				var got []string
+				for _, r := range set.Protect(module) {
+					got = append(got, r.Host+"="+strings.TrimPrefix(r.PasswordID, prefix))
+				}
+				if strings.Join(got, " ") != c.want {
+					t.Errorf("routes = %q, want %q", got, c.want)
+				}
+			})
+		}
 	}
 }
 

@@ -11,6 +11,7 @@ type Module struct {
 	// Routes holds the routes of all its containers, including the copies for added names.
 	Routes []Route
 	// Claims holds the claims of all modules, at least on the host names of Routes and on their counterparts in production.
+	// With [Set.KeepsDeployed], it has all of this module's too.
 	Claims []Claim
 	// Replaces names the modules that this one is a new name of.
 	Replaces []string

@@ -20,7 +20,6 @@ type Entry struct {
 	api.RouteSelector
 	ID      string
 	Auth    *api.RouteAuth // of a forward authentication that is stored, or that a route has now
-	From    []string       // of a list of addresses, if its target has one for a host name
 	Removed bool           // it has been removed or replaced, but is still deployed
 	Opens   bool           // it requires nothing, and stops the selected modules from inheriting its kind from production
 

@@ -40,10 +40,10 @@ func (f ruleFinder) find(r Route) []rule {
 	for _, e := range f.entries {
 		namesHost := r.hasHost(f.hostOf(e))
 		switch {
-		case namesHost && (!e.Removed || f.set.keeps(f.module.Module, e)):
+		case namesHost && (!e.Removed || f.set.keeps(f.module.Module, e)), !namesHost && f.carriesHost(e, r):
 			named = append(named, rule{Entry: e, path: e.Path})
 		case namesHost || f.followsHost(e, r):
-			inferred = append(inferred, rule{Entry: e, path: e.Path, movedHost: !namesHost})
+			inferred = append(inferred, rule{Entry: e, path: e.Path})
 		}
 		if e.Path != "" && f.followsPath(e, r) {
 			inferred = append(inferred, rule{Entry: e, path: r.Prefix()})
@@ -60,13 +60,46 @@ func (f ruleFinder) hostOf(e Entry) string {
 	return e.Host
 }
 
-// followsHost reports whether an entry for another host name applies to a route. If the version lacks that name, the entry applies to
-// the names that are new, and stays with them.
-func (f ruleFinder) followsHost(e Entry, r Route) bool {
-	hadEntry := func(old ServedRoute) bool {
-		return old.Module == f.module.Module && r.hasHost(old.Host) && old.requires(e)
+// carriesHost reports whether an entry for another host name counts as naming a route, and thus precedes the module's. A release that
+// keeps the deployed entries gives it to the new names of its pages. It stays with them until they get their own.
+func (f ruleFinder) carriesHost(e Entry, r Route) bool {
+	m := f.module
+	if m.claimsHost(m.Module, cmp.Or(r.CopyOf, r.Host)) {
+		replaces := func(other Entry) bool {
+			return !other.Removed && other.Host != "" && r.hasHost(f.hostOf(other)) && other.Kind() == e.Kind() && other.Path == e.Path
+		}
+		return !e.Removed && f.hadEntry(e, r) && !slices.ContainsFunc(f.entries, replaces)
 	}
-	if slices.ContainsFunc(f.set.Served, hadEntry) {
+	if !f.set.keeps(m.Module, e) {
+		return false
+	}
+	if m.routesHost(f.hostOf(e)) { // the new name is an additional one
+		return f.coversAllHosts(e)
+	}
+	return slices.ContainsFunc(f.set.Served, func(old ServedRoute) bool {
+		isPresent := old.Module == m.Module && m.claimsHost(m.Module, old.Host) && old.requires(e)
+		return isPresent && (old.ledTo(r) || !slices.ContainsFunc(m.Routes, old.ledTo))
+	})
+}
+
+// coversAllHosts reports whether each host name that the module serves has a route with the entry.
+func (f ruleFinder) coversAllHosts(e Entry) bool {
+	return !slices.ContainsFunc(f.module.Claims, func(c Claim) bool {
+		return c.Module == f.module.Module && !f.hadEntry(e, Route{Host: c.Host})
+	})
+}
+
+// hadEntry reports whether the module's last push of the route's host name had an entry.
+func (f ruleFinder) hadEntry(e Entry, r Route) bool {
+	return slices.ContainsFunc(f.set.Served, func(old ServedRoute) bool {
+		return old.Module == f.module.Module && r.hasHost(old.Host) && old.requires(e)
+	})
+}
+
+// followsHost reports whether an entry for another host name applies to a route that has no other. If the version lacks that name, the
+// entry applies to the names that are new, and stays with them.
+func (f ruleFinder) followsHost(e Entry, r Route) bool {
+	if f.hadEntry(e, r) {
 		return true
 	}
 	isNew := !f.module.claimsHost(f.module.Module, cmp.Or(r.CopyOf, r.Host))
