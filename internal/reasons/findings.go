@@ -71,7 +71,6 @@ var Findings = Group{
 		{"plugins.missing", "error: the controller was rolled back or restored to a build without a plugin", "mesh-genesis plugin add, or mesh plugin forget"},
 		{"plugins.unknown-scorer", "the controller has a weight for a scorer that does not exist", "correct its setting placing-weights"},
 		{"exposure.ports", "the database, broker, registry and providers accept connections from machines that are not nodes", "mesh network close"},
-		{"exposure.plaintext", "a module reaches Redis or MySQL at another node's public address, without TLS", "run both on one node"},
 		{"exposure.postgres", "the module postgres accepts connections without TLS",
 			"run the finding's commands, which set tls=required and restart the consumers but not the server"},
 	},

@@ -82,8 +82,8 @@ type Mesh struct {
 	Protections protection.Set
 	// LegacyDefaults is set for a mesh that was installed before its postgres required TLS.
 	LegacyDefaults bool
-	// RefusePlaintext blocks the consumers that would reach a provider without TLS at a public address. It is false for an upgraded
-	// mesh, in which they may be running.
+	// RefusePlaintext blocks the consumers that would reach a provider without TLS at a public address. It is false while a
+	// rollback, stop or restore is composed.
 	RefusePlaintext bool
 
 	index *meshIndex // lookup tables; nil until built by [Mesh.Indexed]

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/network/ipscope"
+	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -15,12 +16,11 @@ import (
 const plaintextSetting = "public-plaintext"
 
 // PublicPlaintext returns the consumers that [Mesh.RefusePlaintext] would block.
+//
+// Deprecated: [Resolve] reports them as blocked.
 func (m Mesh) PublicPlaintext() (consumers []api.Blocked) {
 	m = m.Indexed()
 	m.RefusePlaintext = true
-	if !slices.ContainsFunc(m.Assignments, func(a Assignment) bool { return m.On(a.Module, a.Node).Document.Settings[plaintextSetting].Type != "" }) {
-		return nil
-	}
 	for _, node := range m.Nodes {
 		for _, placed := range Resolve(m, node.Name).Modules {
 			for _, provision := range slices.Sorted(maps.Keys(placed.Bindings)) {
@@ -36,8 +36,9 @@ func (m Mesh) checkPlaintext(consumer Assignment, b Binding) []api.Blocked {
 	if !m.RefusePlaintext || b.Node == consumer.Node {
 		return nil
 	}
-	declared, lacksTLS := m.On(b.Module, b.Node).Document.Settings[plaintextSetting]
-	if !lacksTLS {
+	manifest := m.On(b.Module, b.Node).Document
+	declared, hasSetting := manifest.Settings[plaintextSetting]
+	if !hasSetting && !optionalproviders.Is(b.Module, manifest.Resources) { // their first builds lack the setting
 		return nil
 	}
 	address, _ := netip.ParseAddr(b.Host)
@@ -53,10 +54,13 @@ func (m Mesh) checkPlaintext(consumer Assignment, b Binding) []api.Blocked {
 			return nil
 		}
 	}
+	accept := fmt.Sprintf("mesh assign %s --node %s --set %s=true", b.Module, b.Node, plaintextSetting)
+	if !hasSetting {
+		accept = "mesh build " + b.Module + " && " + accept + " --latest"
+	}
 	return []api.Blocked{{
 		Module: consumer.Module, Reason: Unresolved,
 		Message: fmt.Sprintf("%s has no TLS, and %s would reach it at the public address %s", b.providerName(), consumer.Node, b.Host),
-		Remedy: fmt.Sprintf("run %s on %s; or, if you trust the network between them: mesh assign %s --node %[2]s --set %[4]s=true",
-			consumer.Module, b.Node, b.Module, plaintextSetting),
+		Remedy:  fmt.Sprintf("run %s on %s; or, if you trust the network between them: %s", consumer.Module, b.Node, accept),
 	}}
 }

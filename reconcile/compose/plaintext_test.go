@@ -24,10 +24,11 @@ func TestProviderWithoutTLSRefusesConsumersAtPublicAddresses(t *testing.T) {
 			t.Fatal(err)
 		}
 		for name, c := range map[string]struct {
-			server            Node
-			consumer          string
-			settings          map[string]string
-			upgraded, refused bool
+			server             Node
+			consumer           string
+			settings           map[string]string
+			rollsBack, refused bool
+			lacksSetting       bool
 		}{
 			"public":          {server: Node{Address: "203.0.113.1"}, consumer: "n2", refused: true},
 			"through NAT":     {server: Node{Address: "10.0.0.1", PublicAddress: "db.example.org", Remote: true}, consumer: "n2", refused: true},
@@ -35,18 +36,24 @@ func TestProviderWithoutTLSRefusesConsumersAtPublicAddresses(t *testing.T) {
 			"Tailscale":       {server: Node{Address: "100.70.0.1"}, consumer: "n2"},
 			"same node":       {server: Node{Address: "203.0.113.1"}, consumer: "n1"},
 			"accepted":        {server: Node{Address: "203.0.113.1"}, consumer: "n2", settings: map[string]string{plaintextSetting: "true"}},
-			"upgraded mesh":   {server: Node{Address: "203.0.113.1"}, consumer: "n2", upgraded: true},
+			"rollback":        {server: Node{Address: "203.0.113.1"}, consumer: "n2", rollsBack: true},
+			"first build":     {server: Node{Address: "203.0.113.1"}, consumer: "n2", lacksSetting: true, refused: true},
 		} {
 			c.server.Name = "n1"
+			manifest := schema.Manifest{Settings: provider.Settings, Provides: provider.Provides}
+			if c.lacksSetting {
+				manifest.Settings = nil
+				manifest.Resources = []schema.Resource{newContainer("server", map[string]string{"MESH_DATABASE_TOOL": "/" + module})}
+			}
 			mesh := Mesh{
-				RefusePlaintext: !c.upgraded, Nodes: []Node{c.server, {Name: "n2", Address: "10.0.0.2"}},
+				RefusePlaintext: !c.rollsBack, Nodes: []Node{c.server, {Name: "n2", Address: "10.0.0.2"}},
 				Manifests: map[string]Manifest{
-					module: {Document: schema.Manifest{Settings: provider.Settings, Provides: provider.Provides}},
+					module: {Document: manifest},
 					"app":  {Document: schema.Manifest{Requires: []schema.Requirement{{Name: provision}}}},
 				},
 				Assignments: []Assignment{{Module: module, Node: "n1", Settings: c.settings}, {Module: "app", Node: c.consumer}},
 			}
-			if got, want := mesh.PublicPlaintext(), c.refused || c.upgraded; (got != nil) != want {
+			if got, want := mesh.PublicPlaintext(), c.refused || c.rollsBack; (got != nil) != want {
 				t.Errorf("%s, %s: consumers without TLS = %v, want any = %t", module, name, got, want)
 			}
 			modules := Resolve(mesh, c.consumer).Modules

@@ -77,7 +77,8 @@ func composeFromInputs(
 			return nil, err
 		}
 	}
-	mesh.Protections.KeepsDeployed = inputs.keepsProtection
+	mesh.Protections.KeepsDeployed = inputs.rollsBack
+	mesh.RefusePlaintext = !inputs.rollsBack
 	out, outdated, err := composeWithHandovers(ctx, tx, mesh, node, func(mesh compose.Mesh) (compose.Output, []string, error) {
 		return composeDeclaration(ctx, tx, secretStore, devices, sections, mesh, inputs.foundations[node], node)
 	})

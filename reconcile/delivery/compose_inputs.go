@@ -13,11 +13,11 @@ import (
 // composeInputs is what the composition of several nodes reads without locks.
 type composeInputs struct {
 	inventory.Snapshot
-	labels          map[string]map[string]string // has an entry for each of the nodes that exists
-	foundations     map[string][]schema.Resource
-	generations     map[string]datageneration.Record
-	keepsProtection bool // routes keep their deployed passwords and conditions
-	contest         routeContest
+	labels      map[string]map[string]string // has an entry for each of the nodes that exists
+	foundations map[string][]schema.Resource
+	generations map[string]datageneration.Record
+	rollsBack   bool // routes keep their deployed protection, and a provider without TLS holds nothing back
+	contest     routeContest
 }
 
 func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string) (in composeInputs, err error) {

@@ -144,7 +144,7 @@ func (d *Delivery) restoreGeneration(ctx context.Context, c *extension.MethodCon
 	if err != nil {
 		return state, err
 	}
-	inputs.keepsProtection = true
+	inputs.rollsBack = true
 	stale, err := composeFromInputs(ctx, c.Tx, d.config.Secrets, c.Devices, sections, inputs, in.Node)
 	if err != nil {
 		return state, err

@@ -35,8 +35,8 @@ func TestUpgradedMeshClosesItsPortsOnceNodesHaveConfirmed(t *testing.T) {
 	}
 	wantClosed("after an operator has opened them", &admission.Status{}, false)
 	var mesh compose.Mesh
-	if err := addDefaults(t.Context(), pool, &mesh); mesh.RefusePlaintext || err != nil {
-		t.Errorf("refuses plaintext = %t, %v; want false", mesh.RefusePlaintext, err)
+	if err := addDefaults(t.Context(), pool, &mesh); !mesh.RefusePlaintext || err != nil {
+		t.Errorf("refuses plaintext = %t, %v; want true", mesh.RefusePlaintext, err)
 	}
 }
 

@@ -56,6 +56,8 @@ type Release struct {
 	OnStart func(tx pgx.Tx, id int64) error
 	// KeepsProtection is set for a change whose plan nobody reviews. Its routes keep their deployed passwords and conditions.
 	KeepsProtection bool
+	// RefusesPlaintext is set for the draft of a deploy or an added replica. Other drafts have versions that have run on the node.
+	RefusesPlaintext bool
 }
 
 // Config lets a change set variables that have no effect on the module's builds so far. It is for variables that belong to a commit

@@ -32,9 +32,6 @@ func Extension() extension.Extension {
 
 func check(mesh compose.Mesh) (findings []api.Finding) {
 	mesh = mesh.Indexed()
-	for _, consumer := range mesh.PublicPlaintext() {
-		findings = append(findings, warning("exposure.plaintext", consumer.Module+": "+consumer.Message, []string{consumer.Remedy}))
-	}
 	for _, a := range mesh.Assignments {
 		if a.Module != "postgres" {
 			continue

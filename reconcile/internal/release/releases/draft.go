@@ -24,6 +24,8 @@ type drafter struct {
 	sections map[string]extension.Section
 	// pinned holds, by node and module, the versions to compose instead of the assigned ones.
 	pinned map[string]map[string]splice.Version
+	// deployed holds the module's versions before the release, by node.
+	deployed versions
 	// stale holds the nodes whose grants or dependencies have changed since they were composed.
 	stale map[string]bool
 }
@@ -66,10 +68,32 @@ func (d *drafter) composeTargets(ctx context.Context) error {
 			return err
 		}
 	}
+	if r.Kind == api.ReleaseRollback || r.StopsOrStarts {
+		d.skipHeldBackAdditions()
+	}
 	if err := d.draftProviders(ctx); err != nil {
 		return err
 	}
 	return d.ext.Work.EnqueueMany(ctx, d.tx, extension.ComposeKind, sortedKeys(d.stale))
+}
+
+// addsReplica reports whether the release gives its module to a node that lacks it.
+func (d *drafter) addsReplica(node string) bool {
+	_, isDeployed := d.deployed[node]
+	return !isDeployed && d.release.Targets[node].changes(d.release.Module)
+}
+
+// skipHeldBackAdditions keeps an assignment that is held back, and has never run, from blocking the change of the module's replicas.
+func (d *drafter) skipHeldBackAdditions() {
+	r := d.release
+	if len(r.targetVersions()) == 0 { // the release would remove the replicas that the assignment replaces
+		return
+	}
+	for node, t := range r.Targets {
+		if d.addsReplica(node) && len(t.blockedReasons(r.Module)) > 0 {
+			delete(r.Targets, node)
+		}
+	}
 }
 
 // chooseNodes returns the nodes on which the release may add, update or remove its module.
@@ -83,6 +107,7 @@ func (d *drafter) chooseNodes(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.deployed = deployed
 	var assigned []string
 	for _, a := range assignments {
 		assigned = append(assigned, a.Node)
@@ -170,6 +195,8 @@ func (d *drafter) compose(ctx context.Context, node string) error {
 	r := d.release
 	ext := *d.ext
 	ext.Parent.Release.KeepsProtection = r.Kind == api.ReleaseRollback || r.Kind == api.ReleaseScale || r.WithData || r.KeepsProtection
+	isDeploy := r.Kind == api.ReleaseDeploy && !r.WithData
+	ext.Parent.Release.RefusesPlaintext = isDeploy || (d.addsReplica(node) && r.Run.Kind != api.RunRestore)
 	draft, err := d.delivery.ComposeDraft(ctx, &ext, d.tx, node, d.sections[node], d.pinned[node])
 	if err != nil {
 		return err
