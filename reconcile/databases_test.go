@@ -49,8 +49,6 @@ func TestDatabaseChangesAppearInThePlan(t *testing.T) {
 			t.Errorf("warnings for %s = %+v, want %q", node, got, want)
 		}
 	}
-	m.assign("shop", "n2")
-	wantWarning("n2", "separate database shop_n2")
 	m.recordBuilds(sharingProvider)
 	mustCall(m, api.DatabaseUse, api.DatabaseUseIn{Module: "shop", Name: "shop", Empty: true})
 	wantWarning("n1", "switches from database shop_n1 on postgres@n1 to shop on")

@@ -47,18 +47,17 @@ func (p Placed) AwaitsDatabase() bool {
 func (m Mesh) DatabasesOf(module, provision string) []Database {
 	var found []Database
 	for _, d := range m.Databases[module] {
-		if d.Provision != provision {
-			continue
-		}
-		declared, _ := m.findProvision(d.Provider, d.Node, provision)
-		storesDataForMesh := func() bool {
-			return declared.Scope == scopeMesh && len(LocalData(m.On(d.Provider, d.Node).Document)) > 0
-		}
-		if d.Shared || storesDataForMesh() {
+		if d.Provision == provision && (d.Shared || m.storesDataForMesh(d.Provider, d.Node, provision)) {
 			found = append(found, d)
 		}
 	}
 	return found
+}
+
+// storesDataForMesh is also true for a provider whose build has dropped the provision, because it still has the data.
+func (m Mesh) storesDataForMesh(provider, node, provision string) bool {
+	declared, provides := m.findProvision(provider, node, provision)
+	return (!provides || declared.Scope == scopeMesh) && len(LocalData(m.On(provider, node).Document)) > 0
 }
 
 // SharedGrants returns a provider's grants directory if the provider accepts shared grants, and otherwise "".
@@ -127,7 +126,8 @@ func (r *resolver) chooseProviderWithData(a Assignment, provision string) (*Bind
 	homes := r.mesh.dataHomes(a, provision)
 	switch len(homes) {
 	case 0:
-		return r.chooseProviderForRequirement(a, provision)
+		binding, blocked := r.chooseProviderForRequirement(a, provision)
+		return r.preferUsedProvider(a, binding), blocked
 	case 1:
 		home := homes[0]
 		if binding, _ := r.resolveExplicitBinding(a, provision, home.Location()); binding != nil {
@@ -151,6 +151,27 @@ func (r *resolver) chooseProviderWithData(a Assignment, provision string) (*Bind
 	}
 }
 
+// preferUsedProvider keeps a consumer with the provider that has given it a database, although another one has become the default.
+// That provider may store the data on its own node or outside the mesh. chosen may be nil.
+func (r *resolver) preferUsedProvider(a Assignment, chosen *Binding) *Binding {
+	if chosen == nil || a.Bindings[chosen.Provision] != "" {
+		return chosen
+	}
+	preferred := chosen
+	for _, d := range r.mesh.Databases[r.mesh.databaseOwner(a.Module, chosen.Provision)] {
+		if d.Provision != chosen.Provision {
+			continue
+		}
+		if d.Provider == chosen.Module {
+			return chosen
+		}
+		if used, _ := r.resolveExplicitBinding(a, d.Provision, d.Location()); used != nil {
+			preferred = used
+		}
+	}
+	return preferred
+}
+
 // chooseDatabase picks the assignment's database on its provider. It never picks a new shared database for a
 // module that has data.
 func (m Mesh) chooseDatabase(a Assignment, b Binding) (Access, *api.Blocked) {
@@ -167,7 +188,7 @@ func (m Mesh) chooseDatabase(a Assignment, b Binding) (Access, *api.Blocked) {
 		return block(SharingUnsupported,
 			fmt.Sprintf("%s does not accept shared grants, so it cannot give access to the database of %s", b.providerName(), owner),
 			upgradeCommands(b.Module, b.Node))
-	case !accepts && b.Module == "postgres" && len(all) > 0 && !slices.ContainsFunc(all, func(d Database) bool { return d.Name == perNode }):
+	case !accepts && b.Module == postgresModule && m.wouldSeparate(a, b, all):
 		return block(SharingUnsupported,
 			fmt.Sprintf("%s is outdated, and would give the replica on %s a separate, EMPTY database", b.providerName(), a.Node),
 			upgradeCommands(b.Module, b.Node))
@@ -188,6 +209,15 @@ func (m Mesh) chooseDatabase(a Assignment, b Binding) (Access, *api.Blocked) {
 		return block(DatabaseAmbiguous, DescribeDatabases(here), "choose one for all replicas: mesh database use "+owner+" NAME")
 	}
 	return here[i].access(), nil
+}
+
+// wouldSeparate reports whether a per-node database would be new, and not the only one of a module that has the given ones.
+func (m Mesh) wouldSeparate(a Assignment, b Binding, databases []Database) bool {
+	if len(databases) > 0 {
+		return !slices.ContainsFunc(databases, func(d Database) bool { return d.Name == AccountName(a.Module, a.Node, 0) })
+	}
+	isOtherReplica := func(other Assignment) bool { return other.Module == a.Module && other.Node != a.Node }
+	return m.storesDataForMesh(b.Module, b.Node, b.Provision) && slices.ContainsFunc(m.Assignments, isOtherReplica)
 }
 
 func (d Database) access() Access {

@@ -44,7 +44,7 @@ func (n Node) privateAddress() string {
 
 // Listed returns the modules that use the ${module.nodes} placeholder in their newest or a pinned manifest.
 // It also returns the modules that provide the private network. The caller must load these modules'
-// assignments before expanding the placeholder.
+// assignments before expanding the placeholder. While postgres is outdated, its consumers are listed too, because their replicas are counted.
 func (m Mesh) Listed(pinned []schema.Manifest) []string {
 	listed := map[string]bool{}
 	for module, manifest := range m.Manifests {
@@ -57,7 +57,21 @@ func (m Mesh) Listed(pinned []schema.Manifest) []string {
 			listed[manifest.Module] = true
 		}
 	}
+	if isOutdatedPostgres(m.Manifests[postgresModule].Document) || slices.ContainsFunc(pinned, isOutdatedPostgres) {
+		for module, manifest := range m.Manifests {
+			if slices.ContainsFunc(manifest.Document.Requires, func(r schema.Requirement) bool { return r.Name == postgresProvision }) {
+				listed[module] = true
+			}
+		}
+	}
 	return slices.Collect(maps.Keys(listed))
+}
+
+// isOutdatedPostgres reports whether the manifest is a build of postgres that creates a database for each node.
+func isOutdatedPostgres(manifest schema.Manifest) bool {
+	return manifest.Module == postgresModule && slices.ContainsFunc(manifest.Provides, func(p schema.Provision) bool {
+		return p.Name == postgresProvision && !schema.AcceptsSharedGrants(manifest.Resources, p.Grants)
+	})
 }
 
 // usesModuleNodes reports whether the manifest refers to ${module.nodes}.

@@ -193,6 +193,57 @@ func TestOutdatedPostgresGivesNoReplicaASeparateDatabase(t *testing.T) {
 	m.wantLogin("web", "n2", "web_n2_1@10.0.0.1/web_n1")
 }
 
+func TestOutdatedPostgresHoldsBackAFirstDeployToSeveralNodes(t *testing.T) {
+	m := newMesh(t)
+	m.buildProvider(false)
+	m.assign("web", "n1", "n2")
+	m.wantLogin("web", "n1", compose.SharingUnsupported)
+	m.wantLogin("web", "n2", compose.SharingUnsupported)
+	m.wantGrants("n1")
+
+	m.buildProvider(true)
+	m.wantLogin("web", "n1", "web_n1_1@10.0.0.1/web")
+	m.wantLogin("web", "n2", "web_n2_1@10.0.0.1/web")
+}
+
+func TestNewProviderTakesNoConsumerOfAStatelessOne(t *testing.T) {
+	m := newMesh(t)
+	provide := func(module, scope string) {
+		m.build(schema.Manifest{Module: module, Provides: []schema.Provision{{Name: "postgresql", Scope: scope, Port: 5432, Grants: "/srv/" + module}}})
+	}
+	provide("hosted", "mesh")
+	m.assign("hosted", "n1")
+	m.assign("web", "n2")
+	m.deployAll()
+	provide("local", "node")
+	m.assign("local", "n2")
+	m.wantLogin("web", "n2", "web_n2@10.0.0.1/web_n2")
+
+	call(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: "n2", Bindings: map[string]string{"postgresql": "local@n2"}})
+	if got := m.compose("n2").Resolution.Modules[1].Bindings["postgresql"].Module; got != "local" {
+		t.Errorf("provider after an explicit binding = %q, want local", got)
+	}
+}
+
+func TestProviderThatDropsItsProvisionHoldsItsConsumerBack(t *testing.T) {
+	m := newMesh(t)
+	legacy := schema.Manifest{
+		Module: "legacy", Provides: []schema.Provision{{Name: "postgresql", Scope: "mesh", Port: 5432, Grants: "/srv/legacy"}},
+		Resources: []schema.Resource{{ID: "data", Type: schema.TypeDirectory, Path: "/srv/legacy-data"}},
+	}
+	m.build(legacy)
+	m.assign("legacy", "n1")
+	m.assign("web", "n2")
+	m.deployAll()
+	m.assign("postgres", "n3")
+	legacy.Provides = nil
+	m.build(legacy)
+	m.wantLogin("web", "n2", compose.DataElsewhere)
+
+	call(m, api.DatabaseUse, api.DatabaseUseIn{Module: "web", Provider: "postgres@n3", Empty: true})
+	m.wantLogin("web", "n2", "web_n2_2@10.0.0.3/web_n2")
+}
+
 func TestNewReplicaJoinsThePerNodeDatabase(t *testing.T) {
 	m := upgradedMesh(t, "n1")
 	m.assign("web", "n2")
