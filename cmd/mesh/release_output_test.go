@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 func TestSkippedStepLeavesNoEmptyProgress(t *testing.T) {
@@ -29,7 +30,7 @@ func TestSkippedStepLeavesNoEmptyProgress(t *testing.T) {
 	}
 }
 
-func TestPlanWarningIsNotRepeatedOnATerminal(t *testing.T) {
+func TestPlanWarningIsNotRepeated(t *testing.T) {
 	t.Parallel()
 	plan := api.ReleasePlan{Warnings: []api.PlanWarning{{Message: "planned"}}}
 	release := api.Release{Warnings: []string{"planned", "later"}}
@@ -39,12 +40,28 @@ func TestPlanWarningIsNotRepeatedOnATerminal(t *testing.T) {
 	}{
 		"terminal": {&cli.App{Stdout: cli.SanitizingWriter{Writer: io.Discard}}, []string{"later"}},
 		"JSON":     {&cli.App{Stdout: cli.SanitizingWriter{Writer: io.Discard}, Output: "json"}, release.Warnings},
-		"pipe":     {&cli.App{Stdout: io.Discard}, release.Warnings},
+		"pipe":     {&cli.App{Stdout: io.Discard}, []string{"later"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := releases.WithoutShownWarnings(c.app, release, plan).Warnings; !slices.Equal(got, c.want) {
 				t.Errorf("warnings = %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+func TestRollbackPrintsEachWarningOnce(t *testing.T) {
+	m := &protectedLife{name: "wiki", gitMesh: newGitMesh(t, command.CapabilityBackups, command.CapabilityRestorePoints)}
+	m.holdIngress()
+	m.answerCommands()
+	m.commitNewHost("main")
+	m.mustRun("repo add "+m.repo.URL()+" --ref main", "build wiki", "assign wiki --node n1", "deploy wiki -y")
+	m.changeHost()
+	rollback := m.mustRun("rollback wiki -y")
+	output := rollback.stdout + rollback.stderr
+	for _, warning := range []string{"a rollback restores no data", "a rollback neither undoes nor reruns"} {
+		if got := strings.Count(output, warning); got != 1 {
+			t.Errorf("%q is printed %d times, want once:\n%s", warning, got, output)
+		}
 	}
 }

@@ -67,10 +67,9 @@ func Release(ctx context.Context, a *cli.App, client *apiclient.Client, in api.R
 	return ReportPlanned(a, plan, WithoutShownWarnings(a, release, plan))
 }
 
-// WithoutShownWarnings removes the warnings that a printed plan has put on the same terminal. A script still gets
-// them all on standard error.
+// WithoutShownWarnings removes the warnings that the plan has shown. JSON output has no plan, and keeps them.
 func WithoutShownWarnings(a *cli.App, release api.Release, plan api.ReleasePlan) api.Release {
-	if _, isTerminal := a.Stdout.(cli.SanitizingWriter); !isTerminal || a.Output == "json" {
+	if a.Output == "json" {
 		return release
 	}
 	release.Warnings = slices.DeleteFunc(slices.Clone(release.Warnings), func(message string) bool {
