@@ -273,6 +273,7 @@ type protectedLife struct {
 	name     string
 	names    int       // how many host names it has had
 	served   string    // that of production
+	docs     string    // a second container, if any, as an element of the resources
 	flags    [3]string // of mesh route protect, by kind
 	selector [3]string // "module", "host" or "path", by kind
 }
@@ -314,6 +315,8 @@ func TestNoChangeOfAProtectedModuleOpensAPage(t *testing.T) {
 		m.wantStatus(m.served, "/admin/users", 403)
 		m.wantNeverOpen()
 	}
+	m.rollBackFromAStricterHost() // last, because its entry would hold back a deploy to another host name
+	m.wantNeverOpen()
 }
 
 // answerCommands lets n1 run jobs, and save and restore data.
@@ -352,9 +355,9 @@ func (m *protectedLife) commitNewHost(branch string) (host string) {
 // commitOn commits a version with a volume and a release job, so that each deploy writes a restore point.
 func (m *protectedLife) commitOn(branch, host string) {
 	m.repo.Run("symbolic-ref", "HEAD", "refs/heads/"+branch)
-	m.repo.Write("module.json", fmt.Sprintf(`{"name": %q, "artifacts": {"app": {"kind": "upstream", "reference": "%s/app:1"}}, "resources": [
+	m.repo.Write("module.json", fmt.Sprintf(`{"name": %q, "artifacts": {"app": {"kind": "upstream", "reference": "%s/app:1"}}, "resources": [%s
 		{"id": "run", "type": "container", "artifact": "app", "routes": [{"host": %q, "port": 80}], "mounts": [{"volume": "pages", "target": "/pages"}]},
-		{"id": "migrate", "type": "job", "artifact": "app", "when": "release", "mounts": [{"volume": "pages", "target": "/pages"}]}]}`, m.name, m.host, host))
+		{"id": "migrate", "type": "job", "artifact": "app", "when": "release", "mounts": [{"volume": "pages", "target": "/pages"}]}]}`, m.name, m.host, m.docs, host))
 	m.repo.Commit(host)
 }
 
@@ -389,6 +392,16 @@ func (m *protectedLife) promote() {
 func (m *protectedLife) rollBack() {
 	earlier := m.served
 	m.changeHost()
+	m.wantSameProtection(earlier, "rollback "+m.name+" -y")
+}
+
+// rollBackFromAStricterHost gives the present host name an entry of its own, while a second one has the module's.
+func (m *protectedLife) rollBackFromAStricterHost() {
+	earlier := m.served
+	stricter := [3]string{m.flags[access.Password], "--from 198.51.100.7", "--auth login/staff"}[slices.Index(m.selector[:], "module")]
+	m.docs = `{"id": "docs", "type": "container", "artifact": "app", "routes": [{"host": "docs.test", "port": 80}]},`
+	m.served = m.commitNewHost("main")
+	m.mustRun("repo refresh", "build "+m.name, "route protect "+m.name+" --host "+m.served+" "+stricter, "deploy "+m.name+" -y")
 	m.wantSameProtection(earlier, "rollback "+m.name+" -y")
 }
 

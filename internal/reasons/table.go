@@ -159,7 +159,7 @@ var HeldBack = Group{
 		},
 		{"RepositoryChanged", "the module would get the data and secrets of another repository's module", "mesh module accept MODULE, or rename it"},
 		{"DatabaseAmbiguous", "the module has several databases, and none belongs to this replica", "mesh database use MODULE NAME"},
-		{"SharingUnsupported", "the module's database is shared, but its provider accepts only per-node grants", "upgrade the provider"},
+		{"SharingUnsupported", "the module's replicas need one database, but its provider accepts only per-node grants", "upgrade the provider"},
 		{"CountRefused", "the requested number of copies or replicas cannot run, for example because of a host port", "mesh scale MODULE CONTAINER=1"},
 		{"CapabilityMissing", "the node does not report a required capability", "mesh node show NODE"},
 		{"HostNameTaken", "another module has the host name of a route",
