@@ -179,6 +179,33 @@ func TestProtectionFollowsARenamedRouteButNotAnAddedOne(t *testing.T) {
 	}
 }
 
+func TestRollbackToAnotherHostNameAdmitsNobodyElse(t *testing.T) {
+	for name, c := range map[string]struct{ module, host, rollback string }{
+		"password":      {"--user team PASSWORD", "--user boss PASSWORD", "wiki --to v1"},
+		"disjoint list": {"--from 192.0.2.0/24", "--from 198.51.100.7", "wiki --to v1"},
+		"sign-in":       {"--auth login", "--auth login/staff", "wiki --to v1"},
+		"node":          {"--from 192.0.2.0/24", "--from 198.51.100.7", "n1 --to GENERATION"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newWikiMesh(t)
+			expand := strings.NewReplacer("PASSWORD", m.withPassword, "GENERATION", fmt.Sprint(m.Node("n1").Pushed)).Replace
+			m.repo.Write("app/module.json", fmt.Sprintf(`{"name": "wiki", "artifacts": {"app": {"kind": "upstream", "reference": "%s/app:1"}},
+				"resources": [{"id": "run", "type": "container", "artifact": "app", "routes": [{"host": "new.test", "port": 80}]},
+				{"id": "docs", "type": "container", "artifact": "app", "routes": [{"host": "docs.test", "port": 80}]}]}`, m.host))
+			m.repo.Commit("Change the host names")
+			m.mustRun(expand("route protect wiki "+c.module), "deploy wiki -y", expand("route protect wiki --host new.test --deploy -y "+c.host))
+			want, _ := requiredFor(m.applied()["n1"], "new.test", "/")
+			for _, command := range []string{expand("rollback " + c.rollback), "stop wiki", "start wiki", "deploy wiki --keep-build"} {
+				m.mustRun(command + " -y")
+				if got, isRouted := requiredFor(m.applied()["n1"], "wiki.test", "/"); isRouted && got != want {
+					t.Fatalf("after %s, wiki.test requires %q, want %q", command, got, want)
+				}
+			}
+			m.wantStatus("new.test", "/", 404)
+		})
+	}
+}
+
 func TestRollbackToAnotherHostNameKeepsTheNarrowerList(t *testing.T) {
 	m := newWikiMesh(t)
 	m.commitAs("wiki", "new.test")
@@ -188,6 +215,32 @@ func TestRollbackToAnotherHostNameKeepsTheNarrowerList(t *testing.T) {
 	if got, _ := requiredFor(m.applied()["n1"], "wiki.test", "/"); got != want {
 		t.Errorf("wiki.test requires %q, want %q", got, want)
 	}
+}
+
+func TestSignInModuleRollsBackToAVersionWithTwoContainers(t *testing.T) {
+	m := newWikiMesh(t)
+	build := func(version string, hasAdmin bool) {
+		m.Hold(builtResult("login", version, func(manifest *schema.Manifest) {
+			admin := manifest.Resources[0]
+			admin.ID = "admin"
+			admin.Routes = []schema.Route{{Host: "admin.test", Port: 4180}}
+			manifest.Resources[0].Routes = []schema.Route{{Host: "login.test", Port: 4180}}
+			if hasAdmin {
+				manifest.Resources = append(manifest.Resources, admin)
+			}
+		}))
+	}
+	build("2", true)
+	m.mustRun("assign login --node n1", "deploy login --no-build -y")
+	build("3", false)
+	m.mustRun("deploy login --no-build -y", "route protect wiki --auth login --deploy -y", "rollback login -y")
+	m.wantStatus("wiki.test", "/", 401)
+	m.wantStatus("login.test", "/", 200)
+	m.wantStatus("admin.test", "/", 404) // the ingress would ask it, and it may admit everyone
+
+	m.run("deploy", "login", "--keep-build", "-y").wantExit(exitBlocked).wantStderr("has routes to several containers")
+	m.mustRun("route protect wiki --auth login --auth-host login.test --deploy -y", "deploy login --keep-build -y")
+	m.wantStatus("admin.test", "/", 200)
 }
 
 func TestProtectionOfAnUnknownHostAndRemovalOfAProtectedDomainAreRefused(t *testing.T) {
@@ -220,6 +273,7 @@ type protectedLife struct {
 	name     string
 	names    int       // how many host names it has had
 	served   string    // that of production
+	docs     string    // a second container, if any, as an element of the resources
 	flags    [3]string // of mesh route protect, by kind
 	selector [3]string // "module", "host" or "path", by kind
 }
@@ -261,6 +315,8 @@ func TestNoChangeOfAProtectedModuleOpensAPage(t *testing.T) {
 		m.wantStatus(m.served, "/admin/users", 403)
 		m.wantNeverOpen()
 	}
+	m.rollBackFromAStricterHost() // last, because its entry would hold back a deploy to another host name
+	m.wantNeverOpen()
 }
 
 // answerCommands lets n1 run jobs, and save and restore data.
@@ -299,9 +355,9 @@ func (m *protectedLife) commitNewHost(branch string) (host string) {
 // commitOn commits a version with a volume and a release job, so that each deploy writes a restore point.
 func (m *protectedLife) commitOn(branch, host string) {
 	m.repo.Run("symbolic-ref", "HEAD", "refs/heads/"+branch)
-	m.repo.Write("module.json", fmt.Sprintf(`{"name": %q, "artifacts": {"app": {"kind": "upstream", "reference": "%s/app:1"}}, "resources": [
+	m.repo.Write("module.json", fmt.Sprintf(`{"name": %q, "artifacts": {"app": {"kind": "upstream", "reference": "%s/app:1"}}, "resources": [%s
 		{"id": "run", "type": "container", "artifact": "app", "routes": [{"host": %q, "port": 80}], "mounts": [{"volume": "pages", "target": "/pages"}]},
-		{"id": "migrate", "type": "job", "artifact": "app", "when": "release", "mounts": [{"volume": "pages", "target": "/pages"}]}]}`, m.name, m.host, host))
+		{"id": "migrate", "type": "job", "artifact": "app", "when": "release", "mounts": [{"volume": "pages", "target": "/pages"}]}]}`, m.name, m.host, m.docs, host))
 	m.repo.Commit(host)
 }
 
@@ -336,8 +392,17 @@ func (m *protectedLife) promote() {
 func (m *protectedLife) rollBack() {
 	earlier := m.served
 	m.changeHost()
-	m.mustRun("rollback " + m.name + " -y")
-	m.served = earlier
+	m.wantSameProtection(earlier, "rollback "+m.name+" -y")
+}
+
+// rollBackFromAStricterHost gives the present host name an entry of its own, while a second one has the module's.
+func (m *protectedLife) rollBackFromAStricterHost() {
+	earlier := m.served
+	stricter := [3]string{m.flags[access.Password], "--from 198.51.100.7", "--auth login/staff"}[slices.Index(m.selector[:], "module")]
+	m.docs = `{"id": "docs", "type": "container", "artifact": "app", "routes": [{"host": "docs.test", "port": 80}]},`
+	m.served = m.commitNewHost("main")
+	m.mustRun("repo refresh", "build "+m.name, "route protect "+m.name+" --host "+m.served+" "+stricter, "deploy "+m.name+" -y")
+	m.wantSameProtection(earlier, "rollback "+m.name+" -y")
 }
 
 func (m *protectedLife) restore() {
@@ -345,8 +410,18 @@ func (m *protectedLife) restore() {
 	m.changeHost()
 	var listed api.DataBackups
 	m.must(json.Unmarshal([]byte(m.mustRun("backup ls "+m.name+" -o json").stdout), &listed))
-	m.mustRun("backup restore " + m.name + " " + listed.Points[0].ID + " --with-version -y")
+	m.wantSameProtection(earlier, "backup restore "+m.name+" "+listed.Points[0].ID+" --with-version -y")
+}
+
+// wantSameProtection runs a command that returns to an earlier host name, which must require exactly what the present one does.
+func (m *protectedLife) wantSameProtection(earlier, command string) {
+	m.t.Helper()
+	want, _ := requiredFor(m.applied()["n1"], m.served, "/admin/users")
+	m.mustRun(command)
 	m.served = earlier
+	if got, _ := requiredFor(m.applied()["n1"], earlier, "/admin/users"); got != want {
+		m.t.Fatalf("after %s, %s requires %q, want %q", command, earlier, got, want)
+	}
 }
 
 func (m *protectedLife) rename() {
