@@ -2,9 +2,7 @@ package compose
 
 import (
 	"fmt"
-	"maps"
 	"net/netip"
-	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/network/ipscope"
@@ -14,22 +12,6 @@ import (
 
 // plaintextSetting is the setting by which a provider shows that it has no TLS.
 const plaintextSetting = "public-plaintext"
-
-// PublicPlaintext returns the consumers that [Mesh.RefusePlaintext] would block.
-//
-// Deprecated: [Resolve] reports them as blocked.
-func (m Mesh) PublicPlaintext() (consumers []api.Blocked) {
-	m = m.Indexed()
-	m.RefusePlaintext = true
-	for _, node := range m.Nodes {
-		for _, placed := range Resolve(m, node.Name).Modules {
-			for _, provision := range slices.Sorted(maps.Keys(placed.Bindings)) {
-				consumers = append(consumers, m.checkPlaintext(placed.Assignment, placed.Bindings[provision])...)
-			}
-		}
-	}
-	return consumers
-}
 
 // checkPlaintext holds back a consumer that would send its password and data unencrypted to another node's public address.
 func (m Mesh) checkPlaintext(consumer Assignment, b Binding) []api.Blocked {

@@ -53,9 +53,6 @@ func TestProviderWithoutTLSRefusesConsumersAtPublicAddresses(t *testing.T) {
 				},
 				Assignments: []Assignment{{Module: module, Node: "n1", Settings: c.settings}, {Module: "app", Node: c.consumer}},
 			}
-			if got, want := mesh.PublicPlaintext(), c.refused || c.rollsBack; (got != nil) != want {
-				t.Errorf("%s, %s: consumers without TLS = %v, want any = %t", module, name, got, want)
-			}
 			modules := Resolve(mesh, c.consumer).Modules
 			var remedies string
 			for _, blocked := range modules[0].Blocked {

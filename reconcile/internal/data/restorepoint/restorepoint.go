@@ -145,7 +145,6 @@ func (d Deploy) Change() string {
 // Planned is a point that a deploy needs.
 type Planned struct {
 	Request
-	Obstacle string `json:"obstacle,omitempty"` // names a host that is too old to write it
-	Gap      string `json:"gap,omitempty"`      // why it lacks some files
-	Fallback string `json:"fallback"`           // names the newest backup, for the case that it is not written
+	Gap      string `json:"gap,omitempty"` // why it lacks some files
+	Fallback string `json:"fallback"`      // names the newest backup, for the case that it is not written
 }

@@ -42,10 +42,6 @@ func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points re
 	}
 	for _, point := range planned {
 		save := &plannedPoint{Planned: point, Change: deploy.Change(), Shared: point.Module != p.Module, Required: deploy.Required}
-		if point.Obstacle != "" {
-			p.noteMissingPoint(save.describeLoss(point.Obstacle))
-			continue
-		}
 		if point.Gap != "" {
 			p.noteMissingPoint(save.describeGap(point.Gap))
 		}
