@@ -25,8 +25,9 @@ import (
 type syncedFingerprints map[string][]string
 
 // Sync updates toDir with the changes made in fromDir since the last call. New files get the owner of toDir.
-// If a file changed in both directories, Sync fails without changing anything. The first call keeps every
-// file already in toDir, so existing data can be copied there beforehand.
+// If a file changed in both directories, Sync fails without changing anything, unless fromDir has returned to an earlier version of it.
+// The file in toDir then stays, because nothing may block a rollback. The first call keeps every file already in toDir, so existing
+// data can be copied there beforehand.
 func Sync(fromDir, toDir string) error {
 	if err := syncDirectory(fromDir, filepath.Clean(toDir)); err != nil {
 		return fmt.Errorf("sync module files into directory %s: %w", toDir, err)
@@ -76,7 +77,11 @@ func syncDirectory(from, to string) error {
 	if err := past.recogniseRestored(target, guard.synced, protected); err != nil {
 		return err
 	}
-	if err := syncFiles(source, target, guard.synced, sourceSums, records+".synced"); err != nil {
+	changed, err := changedPaths(target, guard.synced, sourceSums, past)
+	if err != nil {
+		return err
+	}
+	if err := syncFiles(source, target, changed, guard.synced, sourceSums, records+".synced"); err != nil {
 		return err
 	}
 	if err := files.WriteJSON(records+".history", past); err != nil {
@@ -110,11 +115,7 @@ func readRecord(name string, record any) error {
 	return nil
 }
 
-func syncFiles(source *os.Root, target *targetDir, synced syncedFingerprints, sourceSums map[string]string, recordFile string) error {
-	changed, err := changedPaths(target, synced, sourceSums)
-	if err != nil {
-		return err
-	}
+func syncFiles(source *os.Root, target *targetDir, changed []string, synced syncedFingerprints, sourceSums map[string]string, recordFile string) error {
 	for name, sum := range sourceSums {
 		// Before copying anything, record the unchanged paths as synced. Otherwise, a retry after an
 		// interrupted sync could mistake those paths for conflicts.
@@ -149,7 +150,7 @@ func allPaths(synced syncedFingerprints, sourceSums map[string]string) []string 
 }
 
 // changedPaths returns the paths to write or remove, parents first.
-func changedPaths(t *targetDir, synced syncedFingerprints, sourceSums map[string]string) ([]string, error) {
+func changedPaths(t *targetDir, synced syncedFingerprints, sourceSums map[string]string, past history) ([]string, error) {
 	var changed, conflicts []string
 	for _, name := range allPaths(synced, sourceSums) {
 		if slices.Equal(synced[name], []string{sourceSums[name]}) {
@@ -161,6 +162,7 @@ func changedPaths(t *targetDir, synced syncedFingerprints, sourceSums map[string
 		case current == sourceSums[name]:
 		case current == absent, slices.Contains(synced[name], current):
 			changed = append(changed, name)
+		case slices.Contains(past.Earlier[name], sourceSums[name]): // a rollback
 		case sourceSums[name] != absent && len(synced) > 0:
 			conflicts = append(conflicts, name)
 		}

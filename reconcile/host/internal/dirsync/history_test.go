@@ -39,3 +39,18 @@ func TestSyncKeepsAnEarlierContentThatTheContainerHasWritten(t *testing.T) {
 	must(t, Sync(second, to))
 	assertTree(t, to, tree{"mode": "off"})
 }
+
+func TestRollbackKeepsAFileThatTheContainerHasChanged(t *testing.T) {
+	t.Parallel()
+	to := t.TempDir()
+	first := writeTree(t, t.TempDir(), tree{"code": "1", "settings": "1"})
+	must(t, Sync(first, to))
+	must(t, Sync(writeTree(t, t.TempDir(), tree{"code": "2", "settings": "2"}), to))
+	writeTree(t, to, tree{"settings": "edited"})
+
+	must(t, Sync(first, to))
+	assertTree(t, to, tree{"code": "1", "settings": "edited"})
+	if err := Sync(writeTree(t, t.TempDir(), tree{"code": "3", "settings": "3"}), to); err == nil {
+		t.Error("Sync of a new version = nil, want a conflict")
+	}
+}
