@@ -122,13 +122,13 @@ func TestChangedMountDoesNotHoldARollbackBack(t *testing.T) {
 			}
 			build("1", c.earlier...)
 			m.run("assign", "shop", "--node", "n1").wantExit(exitDone)
-			m.run("deploy", "shop", "--no-build", "-y").wantExit(exitDone)
+			m.run("deploy", "shop", "--no-build", "--no-backup", "-y").wantExit(exitDone)
 			want := pushedManifest()
 			build("2", "./data")
-			m.run("deploy", "shop", "--no-build", "-y").wantExit(exitDone)
+			m.run("deploy", "shop", "--no-build", "--no-backup", "-y").wantExit(exitDone)
 			if c.isNewest {
 				build("1")
-				m.run("deploy", "shop", "--no-build", "-y").wantExit(exitBlocked)
+				m.run("deploy", "shop", "--no-build", "--no-backup", "-y").wantExit(exitBlocked)
 			}
 
 			m.run("rollback", c.rollback, "-y").wantExit(exitDone)
