@@ -6,6 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue/source"
 	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/textfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -24,7 +25,7 @@ func withoutForeignFiles(url string, snapshot *source.Snapshot, files []source.F
 			return false
 		}
 		text, err := snapshot.Read(f.Blob)
-		return err == nil && isForeignDocument(text)
+		return err == nil && isForeignDocument(textfile.ToUTF8(text))
 	})
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/git"
 	"github.com/mesh-control/mesh/internal/project/composefile"
+	"github.com/mesh-control/mesh/internal/textfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -302,7 +303,7 @@ func guessModuleName(data []byte, environment string) string {
 	var named struct {
 		Name string `json:"name"`
 	}
-	if json.Unmarshal(data, &named) != nil || len(named.Name) > 63 {
+	if json.Unmarshal(textfile.ToUTF8(data), &named) != nil || len(named.Name) > 63 {
 		return ""
 	}
 	if named.Name != "" && environment != "" {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/input"
+	"github.com/mesh-control/mesh/internal/textfile"
 )
 
 // LocalModule is the module whose directory contains the working directory. It is zero if there is none.
@@ -31,7 +32,7 @@ func FindLocalModule() (LocalModule, error) {
 		data, err := input.ReadFile(file, maxFileSize)
 		if !errors.Is(err, fs.ErrNotExist) {
 			var module struct{ Name string }
-			if err != nil || json.Unmarshal(data, &module) != nil || module.Name == "" {
+			if err != nil || json.Unmarshal(textfile.ToUTF8(data), &module) != nil || module.Name == "" {
 				return LocalModule{}, cli.UsageError("cannot read a module's name from %s; name the module, or run mesh module check %s", file, dir)
 			}
 			return LocalModule{Name: module.Name, File: file}, nil

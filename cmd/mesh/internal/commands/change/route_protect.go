@@ -3,6 +3,7 @@ package change
 import (
 	"context"
 	"fmt"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -83,12 +84,16 @@ func routeProtectCommand(a *cli.App) *cobra.Command {
 }
 
 func readRoutePassword(ctx context.Context, a *cli.App, file string) (string, error) {
-	if file == "-" && a.IsInteractive() {
-		fmt.Fprintln(a.Stderr, "type the password, and end it with Ctrl-D")
+	if file == "-" {
+		file = ""
 	}
-	password, err := a.ReadSecretLine(ctx, file)
+	line, err := a.ReadPassword(ctx, file)
 	if err != nil {
 		return "", err
+	}
+	password := strings.TrimRight(string(line), "\r\n")
+	if password == "" {
+		return "", cli.UsageError("the password is empty")
 	}
 	if !utf8.ValidString(password) { // JSON would replace the invalid bytes
 		return "", cli.UsageError("the password is not UTF-8 text")

@@ -86,7 +86,7 @@ func List(ctx context.Context, dir, private string) (*Snapshot, error) {
 		delete(s.files, name)
 	}
 	s.note("not uploaded, because a deploy could publish it: %s; if a build needs a dump, add it to git", s.sensitive.describe())
-	s.note("not uploaded, because env files may hold secrets: %s; if a build needs one, commit it", envFiles)
+	s.note("not uploaded, because env files may hold secrets: %s; store their variables with mesh config import, or commit one that a build needs", envFiles)
 	s.note("not uploaded, because a snapshot holds one module: %s", modules)
 	s.note("not uploaded, because the submodule is not checked out: %s; run git submodule update --init --recursive", tree.AbsentSubmodules)
 	return s, nil
