@@ -71,12 +71,12 @@ func TestFileVariantsGiveTheSamePlanOrNameTheCause(t *testing.T) {
 			}
 			crlf := strings.ReplaceAll(text, "\n", "\r\n")
 			for name, v := range map[string]struct{ file, text, cause string }{
-				"UTF-16LE":        {file, encodeUTF16(unicode.LittleEndian, unicode.UseBOM, crlf), want},
-				"UTF-16BE":        {file, encodeUTF16(unicode.BigEndian, unicode.UseBOM, text), want},
+				"UTF-16LE":        {file, encodeUTF16(unicode.LittleEndian, unicode.UseBOM, crlf), file + " is UTF-16"},
+				"UTF-16BE":        {file, encodeUTF16(unicode.BigEndian, unicode.UseBOM, text), file + " is UTF-16"},
 				"unmarked UTF-16": {file, encodeUTF16(unicode.LittleEndian, unicode.IgnoreBOM, text), "is UTF-16"},
 				"byte order mark": {file, "\ufeff" + text, want},
 				"CRLF":            {file, crlf, want},
-				"CR":              {file, strings.ReplaceAll(text, "\n", "\r"), want},
+				"CR":              {file, strings.ReplaceAll(text, "\n", "\r"), file + " is UTF-16 or has CR line ends"},
 				"letter case":     {strings.ToUpper(file), text, "rename it to " + file},
 				"added extension": {file + ".txt", text, "rename it to " + file},
 			} {
