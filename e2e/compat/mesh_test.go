@@ -10,10 +10,11 @@ import (
 
 	"golang.org/x/tools/txtar"
 
+	"github.com/mesh-control/mesh/internal/test/released"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-const node = "compat"
+const node = released.Node
 
 // installation is a one-node mesh, and a repository of applications that it watches.
 type installation struct {
