@@ -61,10 +61,6 @@ type Builder struct {
 	SourcePolicy clone.AddressPolicy
 	// Engine runs toolchain containers. It is nil if no container engine is configured.
 	Engine *engine.Engine
-	// Trust is ignored.
-	//
-	// Deprecated: BuildKit isolates every image build, so no repository needs to be listed as trusted.
-	Trust []string
 	// Toolchains maps each supported bundle language to its toolchain.
 	Toolchains map[string]toolchain.Toolchain
 	// AllowLocal permits local directories as repositories. It is for builders run from the command line.

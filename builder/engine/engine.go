@@ -31,11 +31,6 @@ const Label = registry.BuilderLabel
 
 // Engine is a connection to one container engine. Its methods may be used concurrently.
 type Engine struct {
-	// Program is ignored.
-	//
-	// Deprecated: the builder no longer runs itself inside the engine.
-	Program string
-
 	api   *client.Client
 	owner string
 

@@ -35,9 +35,6 @@ type Container struct {
 	Limits   engine.Limits
 	Log      *slog.Logger // nil disables logging
 
-	// Deprecated: Work is ignored, because images are streamed to the engine.
-	Work string
-
 	mu      sync.Mutex
 	version string
 	pinned  Image // the image whose version is cached above

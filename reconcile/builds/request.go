@@ -35,7 +35,7 @@ const (
 // requestBuilds records the requested builds. Their jobs are published after the transaction commits.
 func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx.Tx, caller string, in api.BuildRequestIn) (api.BuildRequestOut, error) {
 	hasSource := in.Repository != "" || in.Path != "" || in.Ref != ""
-	deploy := requestingDeploy(ctx, c)
+	deploy := c.Parent.Build
 	wholeCommit := deploy != nil && deploy.WholeCommit
 	switch {
 	case in.Behind && hasSource:

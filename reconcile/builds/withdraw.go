@@ -10,28 +10,9 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
-
-type deployKey struct{}
-
-// ForDeploy marks the build requests of ctx as those of a deploy, which may make any commit current. check runs in the
-// request's transaction, and must fail if the deploy has ended.
-//
-// Deprecated: Mesh does not call it. Start a deploy with [api.OperationDeploy].
-func ForDeploy(ctx context.Context, check func(pgx.Tx) error) context.Context {
-	return context.WithValue(ctx, deployKey{}, check)
-}
-
-// requestingDeploy returns nil unless a deploy requests the build.
-func requestingDeploy(ctx context.Context, c *extension.Context) *parent.Build {
-	if check, marked := ctx.Value(deployKey{}).(func(pgx.Tx) error); marked {
-		return &parent.Build{Check: check}
-	}
-	return c.Parent.Build
-}
 
 // Confirm exempts builds of a module from [Withdraw]: those with the given IDs, and those that produced a manifest.
 func Confirm(ctx context.Context, tx pgx.Tx, module string, ids []string, manifest string) error {

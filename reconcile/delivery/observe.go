@@ -69,14 +69,6 @@ func APINodes(observed []ObservedNode) []api.Node {
 	return nodes
 }
 
-// Nodes returns the status of the named nodes, or of all nodes if names is nil.
-//
-// Deprecated: Use [Observe] and [APINodes].
-func (d *Delivery) Nodes(ctx context.Context, q inventory.Queryer, names []string, now time.Time) ([]api.Node, error) {
-	observed, err := Observe(ctx, q, NodeFilter{Names: names}, now)
-	return APINodes(observed), err
-}
-
 // limitToModules returns what a caller may know about a node because the scope's modules are on it. It copies the
 // permitted fields, so that a new field stays hidden. Free text can name other modules, and is replaced.
 func (n ObservedNode) limitToModules(scope extension.Scope) ObservedNode {

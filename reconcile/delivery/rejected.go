@@ -72,17 +72,8 @@ SELECT module, node, version, content, cause FROM mesh.rejected_versions WHERE $
 	return byModule, err
 }
 
-// FindRejection explains why going from last to next would repeat a failed release of the module, or returns nil.
-// Either a release was rejected, or the node's host rolled back a push.
-//
-// Deprecated: Use [ReadRejections] and [Rejections.Find].
-func FindRejection(ctx context.Context, q inventory.Queryer, last Pushed, next splice.State, module string) (*api.Blocked, error) {
-	rejections, err := ReadRejections(ctx, q, module)
-	outcome, cause := last.Outcome(module)
-	return rejections.Find(last, next, module, outcome, cause), err
-}
-
-// Find is [FindRejection], given the module's outcome in the last push.
+// Find explains why going from last to next would repeat a failed release of the module, or returns nil. Either a release was
+// rejected, or the node's host rolled back a push. outcome and cause are the module's in the last push.
 func (r Rejections) Find(last Pushed, next splice.State, module, outcome, cause string) *api.Blocked {
 	switch {
 	case !next.Has(module), len(r[module]) == 0 && outcome != api.NodeRolledBack:

@@ -82,27 +82,3 @@ func (p CompactPushed) Select(modules ...string) Pushed { return p.with(p.State.
 func (p CompactPushed) with(state splice.State) Pushed {
 	return Pushed{State: state, Report: p.Report, Suspended: p.Suspended, Restored: p.Restored}
 }
-
-// WorkflowPush was the kind of workflow that sent a push after its providers and release jobs.
-//
-// Deprecated: No such workflow is started; see [Releaser].
-const WorkflowPush = "push"
-
-// Push was the input of a [WorkflowPush].
-//
-// Deprecated: See [Reviewed].
-type Push struct {
-	Targets []splice.State
-	By      string
-	Retry   bool
-	Last    map[string]Pushed // for the node of each target
-}
-
-// CompleteTarget returns a node's entry in Targets.
-func (p Push) CompleteTarget(node string) (splice.State, error) {
-	i := slices.IndexFunc(p.Targets, func(s splice.State) bool { return s.Node == node })
-	if i < 0 {
-		return splice.State{}, api.NoNode(node)
-	}
-	return p.Targets[i], nil
-}

@@ -144,15 +144,6 @@ func AuditPage(ctx context.Context, tx pgx.Tx, afterNumber int64, limit int) ([]
 	return queryAuditRecords(ctx, tx, `WHERE number > $1 ORDER BY number LIMIT $2`, afterNumber, limit)
 }
 
-// AuditBefore returns up to limit audit records whose number is less than beforeNumber, newest first. If
-// beforeNumber is 0, it starts at the newest record. If caller is not empty, only that caller's records are
-// returned.
-//
-// Deprecated: Call [api.AuditList], which also filters by resource.
-func AuditBefore(ctx context.Context, tx pgx.Tx, beforeNumber int64, caller string, limit int) ([]AuditRecord, error) {
-	return queryAuditRecords(ctx, tx, `WHERE ($1 = 0 OR number < $1) AND $2 IN ('', caller) ORDER BY number DESC LIMIT $3`, beforeNumber, caller, limit)
-}
-
 func queryAuditRecords(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]AuditRecord, error) {
 	rows, err := tx.Query(ctx, `SELECT `+auditColumns+` FROM mesh.audit_records `+where, args...)
 	if err != nil {

@@ -79,30 +79,6 @@ func queryOutbox(ctx context.Context, tx pgx.Tx, where string, args ...any) ([]E
 	return found, nil
 }
 
-// OutboxBefore returns a cursor from which [ReadOutbox] replays the last n events that pass filter. It
-// searches only the newest 1000 events.
-//
-// Deprecated: Call [api.EventList], which pages through all events.
-func OutboxBefore(ctx context.Context, tx pgx.Tx, n int, filter func(Entry) bool) (Cursor, error) {
-	cursor, err := OutboxTail(ctx, tx)
-	if err != nil {
-		return cursor, err
-	}
-	newest, err := queryOutbox(ctx, tx, `WHERE xid < $1::xid8 ORDER BY xid DESC, id DESC LIMIT 1000`, cursor.Xid)
-	if err != nil {
-		return Cursor{}, err
-	}
-	for _, entry := range newest {
-		if n == 0 {
-			break
-		}
-		if filter(entry) {
-			cursor, n = Cursor{entry.Xid, entry.ID - 1}, n-1
-		}
-	}
-	return cursor, nil
-}
-
 // OutboxTail returns a cursor at the current end of the event outbox. Reading from that cursor returns only
 // events that become readable later.
 func OutboxTail(ctx context.Context, tx pgx.Tx) (Cursor, error) {

@@ -22,10 +22,6 @@ const (
 	KindScheduler = "scheduler"
 	// KindPoolPolicy is the kind of [Part] that validates a scheduling pool's policy.
 	KindPoolPolicy = "pool-policy"
-	// KindUsageSink parts are not supported and are rejected at registration.
-	//
-	// Deprecated: Mesh has no usage sinks.
-	KindUsageSink = "usage-sink"
 )
 
 // Part is a pluggable component, such as a driver or an event sink, identified by kind:id@version. Create one
@@ -159,12 +155,9 @@ func sinksOfType[T any](parts []Part) map[string]T {
 // messages; it is the extension's name, or "the program" for Config.Parts.
 func (r *registration) registerParts(owner string, parts []Part) {
 	for _, part := range parts {
-		switch {
-		case part.value == nil || part.ID == "" || part.Version == "":
+		if part.value == nil || part.ID == "" || part.Version == "" {
 			r.addProblem("%s: part %s must be created by its constructor, with an id and a version", owner, part)
 			continue
-		case part.Kind == KindUsageSink:
-			r.addProblem("%s: part %s: usage sinks are not supported", owner, part)
 		}
 		if plugin, ok := part.value.(placement.Plugin); ok {
 			if err := plugin.Check(); err != nil {

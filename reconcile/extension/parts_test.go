@@ -36,10 +36,8 @@ func TestRegistrationValidatesParts(t *testing.T) {
 		"also at top level": {
 			Config{Extensions: []Extension{with("a", vault)}, Parts: []Part{vault}}, []string{"extension a", "the program", "driver:vault@1"},
 		},
-		"other versions":          {Config{Extensions: []Extension{with("a", vault)}, Parts: []Part{Driver("vault", "2", 1)}}, nil},
-		"another kind":            {Config{Extensions: []Extension{with("a", vault, EventSink("vault", "1", discardEvents))}}, nil},
-		"a usage sink":            {Config{Extensions: []Extension{with("a", Part{KindUsageSink, "u", "1", 1})}}, []string{"usage-sink:u@1"}},
-		"a usage sink at the top": {Config{Parts: []Part{{KindUsageSink, "u", "1", 1}}}, []string{"the program", "usage-sink:u@1"}},
+		"other versions": {Config{Extensions: []Extension{with("a", vault)}, Parts: []Part{Driver("vault", "2", 1)}}, nil},
+		"another kind":   {Config{Extensions: []Extension{with("a", vault, EventSink("vault", "1", discardEvents))}}, nil},
 	} {
 		message := registrationError(t, c.config)
 		if (message == "") != (c.wantInError == nil) {

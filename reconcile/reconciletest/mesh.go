@@ -30,11 +30,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Patience is a timeout for one wait in a test.
-//
-// Deprecated: It is too short for a busy machine. Use [Until], which waits longer.
-const Patience = 30 * time.Second
-
 // databases provides pre-migrated databases, because migrating takes longer than many tests.
 var databases = testenv.Migrated(func(ctx context.Context, pool *store.Pool) error {
 	return errors.Join(catalogue.Migrate(ctx, pool), reconcile.Migrate(ctx, pool))

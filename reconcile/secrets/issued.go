@@ -43,11 +43,6 @@ func issuerOf(module, name string) issueFunc {
 // issuedVariant marks a stored secret as issued for an address, which its certificate names.
 func issuedVariant(address string) string { return "issued for " + address }
 
-// Issuer returns the source of the mesh's derived CAs and tokens before any rotation.
-//
-// Deprecated: Use [Secrets.CurrentIssuer].
-func (s *Secrets) Issuer() *issuer.Issuer { return s.issuer }
-
 // ensureIssuedSecret issues a secret unless the stored one was given, or matches the node's key and address.
 func (n *nodeSecrets) ensureIssuedSecret(ctx context.Context, module, name string, issue issueFunc) error {
 	row, _, err := readAndLockSecret(ctx, n.tx, n.recipient.node, module, name)

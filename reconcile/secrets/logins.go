@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // isCurrentSQL is true if login l is its consumer's newest.
@@ -73,42 +70,6 @@ func collectGrants(rows pgx.Rows) (map[string][]compose.Grant, error) {
 		byNode[node] = append(byNode[node], g)
 	}
 	return byNode, rows.Err()
-}
-
-// ReplacedGrantsInUse returns, for each of the nodes, the IDs of its grants whose logins have been replaced, but that
-// a replica may still be running with.
-//
-// Deprecated: A consumer's release revokes its old logins.
-func ReplacedGrantsInUse(ctx context.Context, tx pgx.Tx, nodes []string) (map[string][]string, error) {
-	var byNode map[string][]compose.Grant
-	rows, err := tx.Query(ctx, grantsSQL(`= ANY($1)`), append(slices.Clip(nodes), dbcluster.AllMembers))
-	if err == nil {
-		byNode, err = collectGrants(rows)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the grants that replicas may be using: %w", err)
-	}
-	ids := map[string][]string{}
-	for node, grants := range byNode {
-		for _, g := range grants {
-			if g.Replaced {
-				id := schema.GrantID{Provider: g.Provider, Provision: g.Provision, Consumer: g.Consumer, Node: g.ConsumerNode, Serial: g.Serial}
-				ids[node] = append(ids[node], id.String())
-			}
-		}
-	}
-	cluster := ids[dbcluster.AllMembers]
-	delete(ids, dbcluster.AllMembers)
-	members, err := withMembers(ctx, tx, []string{dbcluster.AllMembers})
-	if err != nil {
-		return nil, err
-	}
-	for _, member := range members {
-		if len(cluster) > 0 && slices.Contains(nodes, member) {
-			ids[member] = append(ids[member], cluster...)
-		}
-	}
-	return ids, nil
 }
 
 // adoptCredentials records the logins and per-node databases of the credentials that an earlier release has

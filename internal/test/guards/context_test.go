@@ -16,7 +16,6 @@ var contextValues = map[string]string{
 	"internal/git/dial.go":                              "go-git passes only the context to its dialer",
 	"internal/store/count.go":                           "pgx passes only the context to its tracer",
 	"registry/upstream.go":                              "released API",
-	"reconcile/builds/withdraw.go":                      "ForDeploy is released API; Mesh does not call it",
 	"reconcile/internal/network/admission/admission.go": "the client's address describes the HTTP request",
 	"reconcile/internal/network/streams/session.go":     "the package passes an HTTP connection to its own methods, which refuse a call without one",
 }

@@ -77,7 +77,6 @@ var tableExceptions = map[string]string{
 
 	"reconcile/inventory/migrations/0004_registries.sql reads mesh.declarations upwards": "released migrations cannot change",
 	"reconcile/inventory/migrations/0007_accounts.sql reads mesh.builders upwards":       "released migrations cannot change",
-	"reconcile/inventory/deprecated.go reads mesh.declarations upwards":                  "ToldRegistry is released API; Mesh does not call it",
 
 	"reconcile/reconciletest/builds.go writes catalogue.instances":    "test fixture that stands in for the catalogue",
 	"reconcile/reconciletest/builds.go writes catalogue.repositories": "test fixture that stands in for the catalogue",

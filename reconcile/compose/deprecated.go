@@ -1,8 +1,0 @@
-package compose
-
-// GiveAgain calls [SetSecretCommand].
-//
-// Deprecated: use SetSecretCommand.
-func GiveAgain(module, name, node string) string {
-	return SetSecretCommand(module, name, node)
-}

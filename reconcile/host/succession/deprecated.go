@@ -1,8 +1,0 @@
-package succession
-
-// Again calls [Record.PrepareRestart].
-//
-// Deprecated: use PrepareRestart.
-func (r *Record) Again(installed string) error {
-	return r.PrepareRestart(installed)
-}
