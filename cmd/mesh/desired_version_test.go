@@ -111,7 +111,7 @@ func TestLongDeclinedUploadWaitsForItsDeploy(t *testing.T) {
 		t.Fatalf("manifest after the declined deploy = %s, want %s", got, deployed)
 	}
 
-	p.run("deploy", "shop", "-y").wantExit(exitDone)
+	p.run("deploy", "shop", "-y", "--no-backup").wantExit(exitDone)
 	builds := reconciletest.Do(p.Mesh, api.BuildList, api.BuildListIn{Module: "shop"}).Builds
 	if got := p.moduleStatus("shop").Digest; got != builds[1].Digest || builds[0].State != "unchanged" {
 		t.Errorf("manifest = %s, builds = %+v, want the declined build reused", got, builds)

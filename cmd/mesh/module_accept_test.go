@@ -94,7 +94,7 @@ func (m *handoverMesh) watch(repo *testenv.Repo) {
 
 func (m *handoverMesh) deploy(module string) result {
 	m.t.Helper()
-	return m.run("deploy", module, "-y", "--timeout=2m")
+	return m.run("deploy", module, "-y", "--timeout=2m", "--no-backup") // the host writes no restore points
 }
 
 // follow runs the command that comes after lead in a result's hint.

@@ -55,7 +55,7 @@ func TestLongCheckoutIsDeployedByCommitAndComparedAfterRemoval(t *testing.T) {
 	shell(`sed -i s/tiny:1/tiny:2/ compose.yaml`)
 	p.run("deploy", "shop", "-y", "--commit", "HEAD").wantExit(exitFailed).wantStderr("has uncommitted edits")
 	second := shell(`git commit -qam two; git rev-parse --short=7 HEAD`)
-	p.run("deploy", "shop", "-y", "--commit", "HEAD").wantExit(exitDone)
+	p.run("deploy", "shop", "-y", "--commit", "HEAD", "--no-backup").wantExit(exitDone)
 	p.run("why", "shop").wantStdout("at commit "+second, "from commit "+second)
 	p.run("deploy", "shop", "-y", "--commit", "HEAD~").wantExit(exitFailed).wantStderr("check the commit out", "--replace")
 
@@ -70,7 +70,7 @@ func TestLongCheckoutIsDeployedByCommitAndComparedAfterRemoval(t *testing.T) {
 	shell(`git checkout -qf HEAD~`)
 	p.run("deploy", "shop", "-y").wantExit(exitFailed).wantStderr("lacks commit " + second)
 	p.run("deploy", "shop", "-y", "--commit", "HEAD").wantExit(exitFailed).wantStderr("--commit=", "--replace")
-	p.run("deploy", "shop", "-y", "--commit", "HEAD", "--replace").wantExit(exitDone)
+	p.run("deploy", "shop", "-y", "--commit", "HEAD", "--replace", "--no-backup").wantExit(exitDone)
 }
 
 // newSnapshotPipeline starts a mesh that builds snapshots and deploys them to n2, and enters an empty directory.

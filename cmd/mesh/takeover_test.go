@@ -18,7 +18,7 @@ func TestLongTakeoverNeedsOneConfirmation(t *testing.T) {
 	p.run(append(add, "--confirm", "shop")...).wantExit(exitDone).wantStderr("shop now comes from")
 
 	shell("sed -i s/tiny:1/tiny:2/ compose.yaml; git commit -qam two; git push -q " + p.repo.Bare + " main")
-	p.run("deploy", "shop", "-y").wantExit(exitDone)
+	p.run("deploy", "shop", "-y", "--no-backup").wantExit(exitDone)
 }
 
 func TestLongPrintedTakeoverKeepsTheWatchedRef(t *testing.T) {
