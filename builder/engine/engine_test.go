@@ -5,12 +5,15 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"io"
 	"net/http"
 	"net/http/httputil"
 	"path"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/moby/moby/client"
 
 	"github.com/mesh-control/mesh/builder/archive"
 	"github.com/mesh-control/mesh/builder/buildertest"
@@ -31,7 +34,7 @@ func openEngine(t *testing.T, address string) *engine.Engine {
 }
 
 // buildTestImage builds a small image with the tag e.Tag("it").
-func buildTestImage(ctx context.Context, t *testing.T, e *engine.Engine, log func(string)) error {
+func buildTestImage(t *testing.T, address string, e *engine.Engine) error {
 	t.Helper()
 	var files bytes.Buffer
 	err := archive.PackContext(&files, []archive.Entry{
@@ -40,7 +43,21 @@ func buildTestImage(ctx context.Context, t *testing.T, e *engine.Engine, log fun
 	if err != nil {
 		t.Fatal(err)
 	}
-	return e.Build(ctx, engine.BuildSpec{Context: &files, Dockerfile: "Dockerfile", Tag: e.Tag("it")}, log)
+	api, err := client.New(client.WithHost(address))
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	built, err := api.ImageBuild(t.Context(), &files, client.ImageBuildOptions{Tags: []string{e.Tag("it")}, Remove: true, ForceRemove: true})
+	if err != nil {
+		return err
+	}
+	defer built.Body.Close()
+	if _, err := io.Copy(io.Discard, built.Body); err != nil {
+		return err
+	}
+	_, err = api.ImageInspect(t.Context(), e.Tag("it"))
+	return err
 }
 
 func TestObjectCreatedDuringCancelIsRemovedOnEachEngine(t *testing.T) {
@@ -65,7 +82,7 @@ func TestObjectCreatedDuringCancelIsRemovedOnEachEngine(t *testing.T) {
 				created := make(chan struct{})
 				e := openEngine(t, address)
 				t.Cleanup(func() { _ = e.Sweep(context.Background()) })
-				if err := buildTestImage(t.Context(), t, e, func(string) {}); err != nil {
+				if err := buildTestImage(t, address, e); err != nil {
 					t.Fatal(err)
 				}
 				before := buildertest.Held(t, address, e.Owner())

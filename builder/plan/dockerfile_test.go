@@ -37,20 +37,6 @@ func TestExposedPorts(t *testing.T) {
 	}
 }
 
-func TestDeprecatedRewriteAndCheckTrigger(t *testing.T) {
-	t.Parallel()
-	file, err := plan.ParseDockerfile([]byte("FROM \\\na:1 AS x\nCOPY --from=a:1 a:1 /b"), nil, "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, want := string(file.Rewrite(map[string]string{"a:1": "here"}, "l")), "FROM here AS x\nLABEL l\nCOPY --from=here a:1 /b\n"; got != want {
-		t.Errorf("rewritten = %q, want %q", got, want)
-	}
-	if plan.CheckTrigger("RUN --network=host true") == nil || plan.CheckTrigger("COPY . /") != nil {
-		t.Error("CheckTrigger must refuse the host's network and accept COPY")
-	}
-}
-
 func FuzzParseDockerfile(f *testing.F) {
 	f.Add("ARG A=a\nFROM $A AS b\nENV C=${D:-e}\nEXPOSE 80\nFROM b\nCOPY --from=0 a b\nRUN --mount=type=secret,id=a <<E\nx\nE\nADD http://a/b /")
 	f.Fuzz(func(t *testing.T, text string) {

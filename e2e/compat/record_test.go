@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/test/released"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
-	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 )
 
 // TestReleasedDataIsStored records the data of each release that package released lacks, which takes minutes.
