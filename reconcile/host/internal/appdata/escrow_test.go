@@ -15,8 +15,8 @@ import (
 
 func TestEscrowEncryptsOnlyOwnSecretsToThePinnedKey(t *testing.T) {
 	private, public, _ := pki.NewSealingKey()
-	pinned, _ := age.GenerateX25519Identity()
-	other, _ := age.GenerateX25519Identity()
+	pinned, _ := age.GenerateHybridIdentity()
+	other, _ := age.GenerateX25519Identity() //nolint:staticcheck // as earlier releases did
 	runner := &Runner{Node: "n1", SealingKey: private, StateDir: t.TempDir()}
 	for _, c := range []struct{ recipient, module, purpose, note string }{
 		{"age1invalid", "shop", "secret.key", "invalid public recovery key"},

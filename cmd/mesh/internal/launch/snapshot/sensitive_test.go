@@ -27,7 +27,7 @@ import (
 const postgresDump = "--\n-- PostgreSQL database dump\n--\n"
 
 func newRecoveryKey(t *testing.T) (archive.Key, string) {
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // users still have such keys
 	check(t, err)
 	key, err := archive.ReadKey(strings.NewReader(identity.String()))
 	check(t, err)
