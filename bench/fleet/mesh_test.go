@@ -30,8 +30,7 @@ type fleet struct {
 	*controller
 	nodes   []string
 	modules int
-	version int  // of the last build
-	staged  bool // see [api.PlanOut.Staged]
+	version int // of the last build
 }
 
 // startFleet returns a mesh of the first size hosts, which run their modules. The caller must call stop.
@@ -197,8 +196,7 @@ UPDATE mesh.reports SET received_at = now() WHERE node IN (
 func (f *fleet) push(behind, changesPerNode int) time.Duration {
 	start := time.Now()
 	plans, generations := map[string]string{}, map[string]int64{}
-	planned := call(f.controller, api.DeliveryPlan, api.PlanIn{Behind: true, Modules: f.staged})
-	f.staged = planned.Staged
+	planned := call(f.controller, api.DeliveryPlan, api.PlanIn{Behind: true, Modules: true})
 	for _, plan := range planned.Nodes {
 		if len(plan.Changes) < changesPerNode {
 			f.b.Fatalf("the plan of %s has %d changes, want at least %d; blocked: %v", plan.Node, len(plan.Changes), changesPerNode, plan.Blocked)

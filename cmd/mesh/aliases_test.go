@@ -49,7 +49,7 @@ func TestGuessedCommandsWork(t *testing.T) {
 func TestGuessedCommandsGetTheRightHint(t *testing.T) {
 	t.Parallel()
 	o := scriptedController(t,
-		reject(api.DeliveryPlan, api.CodeNotFound, api.NoNode("web").Message),
+		script(api.DeliveryPlan, func(context.Context, api.PlanIn) (api.PlanOut, error) { return api.PlanOut{}, api.NoNode("web") }),
 		respond(api.ModuleList, api.ModuleListOut{Modules: []api.ModuleStatus{{Module: "web"}}}))
 	for guess, want := range map[string]string{
 		"get pods": "mesh module ls lists", "ls": "mesh module ls lists", "describe web": "mesh module show MODULE", "shell web": "mesh exec -it",

@@ -41,7 +41,6 @@ func TestBackupTargetNeverSendsTheRecoveryKey(t *testing.T) {
 		wantExit(exitFailed).wantStderr("setting the target failed: no such bucket")
 	o.run("backup", "target", location).wantExit(exitUsage).wantStderr("--s3-credentials-file")
 	o.run("backup", "target", "/mnt/backups").wantExit(exitUsage).wantStderr("--key-file is missing")
-	o.run("backup", "status").wantExit(exitFailed).wantStderr("the controller is too old")
 }
 
 func TestBackupFetchExplainsRefusedKeyAndTimeout(t *testing.T) {

@@ -70,16 +70,6 @@ func TestEveryModuleAndNodeArgumentIsCompleted(t *testing.T) {
 	visit(rootCommand(&cli.App{}))
 }
 
-func TestCompletionWithAnOldController(t *testing.T) {
-	t.Parallel()
-	o := scriptedController(t,
-		respond(api.ModuleList, api.ModuleListOut{Modules: []api.ModuleStatus{{Module: "web"}}}),
-		respond(api.NodeList, api.NodeListOut{Nodes: []api.Node{{Name: "n1"}}}))
-	if got, want := o.complete("status "), "n1 web :4"; got != want {
-		t.Errorf("offers %q, want %q", got, want)
-	}
-}
-
 func TestCompletionIsSilentWithoutAController(t *testing.T) {
 	t.Parallel()
 	hanging := scriptedController(t, script(api.ModuleOverview, func(ctx context.Context, _ api.ModuleOverviewIn) (out api.ModuleOverviewOut, _ error) {

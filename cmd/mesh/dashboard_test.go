@@ -127,21 +127,15 @@ func TestDashboardLocalProxiesWithoutTheToken(t *testing.T) {
 	o.run("dashboard", "--local", "--port", link.Port()).wantExit(exitFailed).wantStderr("another --port")
 }
 
-func TestSignInCommandsRejectBadFlagsAndOldControllers(t *testing.T) {
+func TestSignInCommandsRejectBadFlags(t *testing.T) {
 	t.Parallel()
-	o := newOperator(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.WriteHeader(http.StatusNotFound)
-		fmt.Fprintf(w, `{"code":"NOT_FOUND","message":"there is no method %s"}`, r.URL.Path)
-	}))
+	o := scriptedController(t)
 	for command, want := range map[string]string{
 		"dashboard --valid 25h": "1s to 24h", "dashboard --valid 0s": "1s to 24h", "dashboard --port 80": "requires --local",
 		"dashboard --local --port 70000": "65535", "dashboard url https://mesh.test --remove": "either", "dashboard open": "unknown command",
 		"session revoke": "either", "oidc set https://id.test": "--client-id",
 	} {
 		o.run(strings.Fields(command)...).wantExit(exitUsage).wantStderr(want)
-	}
-	for _, command := range []string{"dashboard", "dashboard url", "session ls", "oidc show", "oidc grant staff viewer"} {
-		o.run(strings.Fields(command)...).wantExit(exitFailed).wantStderr("too old", "upgrade the mesh")
 	}
 }
 

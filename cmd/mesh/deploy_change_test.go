@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"net/http"
 	"regexp"
 	"strings"
 	"testing"
@@ -141,21 +140,4 @@ func TestRollbackKeepsConfig(t *testing.T) {
 	m.change("rollback shop --to v3", "n2=2").wantStdout("config KEY: changed")
 	m.run("config", "get", "shop", "KEY").wantStdout("old\n")
 	m.change("deploy shop --keep-build", "n2=pending").wantStdout("config GONE: removed")
-}
-
-func TestDeployChangeWarnsOfAnOlderController(t *testing.T) {
-	t.Parallel()
-	older := scriptedMethod{path: api.OperationDeploy.Path(), handle: func(r *http.Request) (any, error) {
-		var in api.DeployIn
-		if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
-			return nil, err
-		}
-		if in.Change != nil {
-			return nil, &api.Error{Code: api.CodeInvalidInput, Message: "/change: unknown field", Reason: api.ReasonUnknownField, Subject: "/change"}
-		}
-		return api.Operation{State: api.OperationSucceeded}, nil
-	}}
-	command := strings.Fields("config set shop A=b --deploy -y")
-	scriptedController(t, older, respond(api.ConfigChange, api.Config{})).run(command...).wantExit(exitDone).wantStderr("has stored the change already")
-	scriptedController(t, older).run(command...).wantExit(exitFailed) // it does not deploy without the change
 }

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +23,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
@@ -244,14 +242,6 @@ func (c *hostFixture) testFallback(t *testing.T) {
 		code := run(t.Context(), []string{"exec", "-it", "app", "--", "/app", "terminal"}, terminal, io.Discard, &stderr, o.getenv)
 		result{t: t, command: "mesh exec -it", code: code, stderr: stderr.String()}.wantExit(wantCode).wantStderr(words...)
 	}
-
-	// An old controller has no such methods.
-	old := newOperator(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.URL.Path = strings.Replace(r.URL.Path, "/tunnels/", "/unknown/", 1)
-		c.Host.Handler(extension.Operators{Store: c.Pool}).ServeHTTP(w, r)
-	})).with(func(file *apiclient.ContextFile) { file.Token = c.file.Token })
-	wantBounded(old)
-	wantNoTerminal(old, exitFailed, "the controller does not support streams", "upgrade the mesh")
 
 	// An old host lacks the capability. The real host's next report would restore it, so its process is paused.
 	syscall.Kill(c.hostPID(), syscall.SIGSTOP)

@@ -28,6 +28,7 @@ func TestCommandsDefaultToTheLocalModule(t *testing.T) {
 	}
 	o := scriptedController(t,
 		respond(api.SystemStatus, api.Status{Mesh: "lab"}),
+		respond(api.SnapshotShow, api.ModuleSnapshots{}),
 		script(api.ReleaseList, func(_ context.Context, in api.ReleaseListIn) (out api.ReleaseListOut, _ error) {
 			return out, echo(in.Module)
 		}),

@@ -62,14 +62,9 @@ func TestFollowingEndsWhenTheModuleHasLeftEveryNode(t *testing.T) {
 	o.run("logs", "app", "-f").wantExit(exitFailed).wantStdout("| a\n", "| b\n").wantStderr("on node n1", "on node n2")
 }
 
-func TestNewFeaturesNeedANewController(t *testing.T) {
+func TestPreviousLogsCannotBeFollowed(t *testing.T) {
 	t.Parallel()
-	o := scriptedController(t,
-		reject(api.ResourceLogs, api.CodeInvalidInput, "/previous: unknown field"), reject(api.WebhookAdd, api.CodeInvalidInput, "/format: unknown field"))
-	for _, line := range []string{"logs app --previous", "ps", "module ls", "module show app", "webhook add http://127.0.0.1/hook --format slack"} {
-		o.run(strings.Fields(line)...).wantExit(exitFailed).wantStderr("the controller is too old for", "upgrade the mesh")
-	}
-	o.run("logs", "app", "--previous", "-f").wantExit(exitUsage).wantStderr("cannot be combined")
+	scriptedController(t).run("logs", "app", "--previous", "-f").wantExit(exitUsage).wantStderr("cannot be combined")
 }
 
 func TestFollowedBuildLogPrintsJSONLines(t *testing.T) {

@@ -46,7 +46,7 @@ func main() {
 
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, getenv func(string) string) int {
 	stdout, stderr = cli.SanitizeIfTerminal(stdout), cli.SanitizeIfTerminal(stderr)
-	a := &cli.App{Stdin: stdin, Stdout: stdout, Stderr: stderr, Getenv: getenv, ReleaseURL: releaseURL}
+	a := &cli.App{Stdin: stdin, Stdout: stdout, Stderr: stderr, Getenv: getenv, Version: version, ReleaseURL: releaseURL}
 	root := flaghelp.Install(rootCommand(a))
 	addExtensionCommands(ctx, a, root, args)
 	addAliases(root)

@@ -64,19 +64,15 @@ func TestLongMonitoringInitWritesSetupThatPrometheusRuns(t *testing.T) {
 	promtest.Start(t, dir).Await(append(queries, `up{job="mesh-fleet"} == 1`, `up{job="mesh-controller"} == 1`)...)
 }
 
-func TestMonitoringCommandsExplainOldController(t *testing.T) {
+func TestCapacityIsShownWithoutPermissionToReadUsage(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/api/mesh/capacity/show" {
 			fmt.Fprint(w, `{"nodes": [{"node": "n1", "total": {"cpu": 4000}, "used": {"cpu": 1000}}]}`)
 			return
 		}
-		w.Header().Set("Content-Type", "application/problem+json")
-		w.WriteHeader(http.StatusNotFound)
-		fmt.Fprintf(w, `{"code": "NOT_FOUND", "message": "there is no method %s"}`, r.URL.Path)
+		w.WriteHeader(http.StatusForbidden)
+		fmt.Fprint(w, `{"code": "FORBIDDEN", "message": "not permitted"}`)
 	}))
-	o.run("top").wantExit(exitFailed).wantStderr("too old", "upgrade")
-	o.run("top", "modules").wantExit(exitFailed).wantStderr("too old", "upgrade")
-	o.run("monitoring", "init", t.TempDir()).wantExit(exitFailed).wantStderr("too old", "upgrade")
-	o.run("capacity").wantExit(exitDone).wantStdout("3 of 4 unreserved").wantStderr("unused amounts are not shown", "too old")
+	o.run("capacity").wantExit(exitDone).wantStdout("3 of 4 unreserved").wantStderr("unused amounts are not shown: not permitted")
 }

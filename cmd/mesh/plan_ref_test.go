@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -148,12 +147,6 @@ func TestPlanRefShowsTheChangesOfAModuleWithAProcfile(t *testing.T) {
 	if got, want := planned.Nodes[0].Changes, merged.Nodes[0].Changes; !reflect.DeepEqual(got, want) || len(planned.Estimated) > 0 {
 		t.Errorf("planned changes = %+v, estimated for %q; want exactly %+v", got, planned.Estimated, want)
 	}
-}
-
-func TestOlderControllerRefusesRefsAndHashes(t *testing.T) {
-	o := scriptedController(t, script(api.DeliveryPlan, func(context.Context, api.PlanIn) (api.PlanOut, error) { return api.PlanOut{}, nil }))
-	o.run("plan", "--ref", "pr").wantExit(exitFailed).wantStderr("too old")
-	o.run("push", "--behind", "-y", "--expect", strings.Repeat("0", 32)).wantExit(exitFailed).wantStderr("too old")
 }
 
 // seededRepo makes random changes. The module api uses db, all applications but web have the shared input lib, and pool is placed.

@@ -50,8 +50,3 @@ func TestReleaseIsShownWithItsVersionAndQueuePosition(t *testing.T) {
 		o.run("deploy", "shop", "--batch", size).wantExit(exitUsage).wantStderr("invalid batch size " + size)
 	}
 }
-
-func TestOlderControllerIsTooOldForDeploys(t *testing.T) {
-	t.Parallel()
-	scriptedController(t).run("deploy", "shop", "-y").wantExit(exitFailed).wantStderr("the controller is too old", "upgrade the mesh")
-}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -36,12 +37,13 @@ func reject[In, Out any](call api.Call[In, Out], code, message string) scriptedM
 	return script(call, func(context.Context, In) (out Out, _ error) { return out, &api.Error{Code: code, Message: message} })
 }
 
-// scriptedController serves the given methods concurrently. It answers others as the previous release does.
+// scriptedController serves the given methods concurrently. It knows no others.
 func scriptedController(t *testing.T, methods ...scriptedMethod) *operator {
 	t.Helper()
 	return newOperator(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var out any
-		var err error = &api.Error{Code: api.CodeNotFound, Message: "there is no method " + r.URL.Path}
+		route := strings.TrimPrefix(r.URL.Path, "/api/mesh/")
+		var err error = &api.Error{Code: api.CodeNotFound, Message: "unknown method " + route, Reason: api.ReasonUnknownMethod, Subject: route}
 		for _, method := range methods {
 			if method.path == r.URL.Path {
 				out, err = method.handle(r)

@@ -4,16 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
-
-// versionTimeout bounds how long `mesh version` waits for a controller.
-const versionTimeout = 5 * time.Second
 
 // versionOutput is the JSON output of the version command.
 type versionOutput struct {
@@ -32,7 +28,7 @@ func versionCommand(a *cli.App) *cobra.Command {
 			var err error
 			if client, clientErr := a.NewClient(cmd.Context()); clientErr == nil { // without a context file, print only the client version
 				defer client.Close()
-				ctx, cancel := context.WithTimeout(cmd.Context(), min(a.Timeout, versionTimeout))
+				ctx, cancel := context.WithTimeout(cmd.Context(), min(a.Timeout, cli.VersionTimeout))
 				defer cancel()
 				var info api.VersionInfo
 				if info, err = api.SystemVersion.Do(ctx, client, api.None{}); err == nil {

@@ -26,8 +26,6 @@ type PlanOut struct {
 	Nodes []NodePlan `json:"nodes"`
 	// Modules has the release of each changed module that the caller may read. The changed resources are in Nodes.
 	Modules []ReleasePlan `json:"modules,omitempty"`
-	// Staged is set by controllers that give each changed module a release. Older ones always send whole nodes, and refuse [PushIn.Whole].
-	Staged bool `json:"staged,omitempty"`
 	// Hash identifies the whole plan: its nodes, their declarations, and what changes or is held back on each.
 	Hash string `json:"hash,omitempty"`
 	// RolledBack lists the modules that a rollback keeps from their newest build, which the plan therefore lacks.
@@ -62,8 +60,7 @@ func (p PlanOut) UncomposedError() error {
 	return err
 }
 
-// PlanWithRetry plans a push that tries rolled-back modules again, and returns the value for [PushIn.Retry]. It sends
-// that field only if it is needed, because older controllers reject it.
+// PlanWithRetry plans a push that tries rolled-back modules again, and returns the value for [PushIn.Retry].
 func PlanWithRetry(ctx context.Context, caller Caller, nodes ...string) (plan PlanOut, retry bool, err error) {
 	plan, err = DeliveryPlan.Do(ctx, caller, PlanIn{Nodes: nodes})
 	if retry = slices.ContainsFunc(plan.Nodes, func(n NodePlan) bool { return len(n.RolledBack) > 0 }); retry {

@@ -33,7 +33,7 @@ type Error struct {
 	// Later reports that the call had no effect and is safe to retry shortly.
 	Later bool `json:"later,omitempty"`
 	// Reason refines Code for the errors that a client may need to tell apart: UnknownMethod, UnknownField,
-	// InvalidField, UnknownNode, ScheduledBackup or Composing. Other errors, and those of older controllers, have none.
+	// InvalidField, UnknownNode, ScheduledBackup or Composing. Other errors have none.
 	Reason string `json:"reason,omitempty"`
 	// Subject is the method, field, node or module that Reason is about.
 	Subject string `json:"subject,omitempty"`

@@ -26,7 +26,7 @@ type WhyIn struct {
 // WhyOut is the response for `mesh why`.
 type WhyOut struct {
 	Module string        `json:"module,omitempty"`
-	Health *ModuleHealth `json:"health,omitempty"` // the verdict on the module; older controllers omit it
+	Health *ModuleHealth `json:"health,omitempty"` // the verdict on the module
 	Facts  []Fact        `json:"facts"`            // what happened to the module on its way to deployment, oldest first
 	Next   string        `json:"next,omitempty"`   // the suggested command
 }

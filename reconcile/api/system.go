@@ -14,7 +14,7 @@ type Status struct {
 	State        *StateWatched  `json:"state,omitempty"` // set if a repository's mesh.json is selected
 	// Replicas holds the ready and wanted replicas of each assigned or placed module, sorted by module.
 	Replicas []ModuleReplicas `json:"replicas,omitempty"`
-	// Health holds the verdict on each module, in the order of Modules. Older controllers omit it.
+	// Health holds the verdict on each module, in the order of Modules.
 	Health []ModuleHealth `json:"health,omitempty"`
 	// Commits describes the commits of the modules' newest builds, keyed by hash.
 	Commits map[string]Commit `json:"commits,omitempty"`

@@ -8,11 +8,10 @@ import (
 	"net/http"
 
 	"github.com/mesh-control/mesh/internal/protocol/stream"
-	"github.com/mesh-control/mesh/reconcile/api"
 )
 
 // Upgrade calls a method that opens a stream, such as [api.TunnelExec], and returns the connection, which outlives ctx.
-// It retries like [Client.Post]. If the controller predates streams, the error has the code UNSUPPORTED.
+// It retries like [Client.Post].
 func (c *Client) Upgrade(ctx context.Context, path string, in any) (net.Conn, error) {
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -29,9 +28,6 @@ func (c *Client) Upgrade(ctx context.Context, path string, in any) (net.Conn, er
 			return err
 		}
 		defer response.Body.Close()
-		if response.StatusCode == http.StatusNotFound && response.Header.Get("Upgrade") != stream.Protocol {
-			return &api.Error{Code: api.CodeUnsupported, Message: "the controller does not support streams", Remedy: "upgrade the mesh"}
-		}
 		return readProblem(response)
 	})
 	return conn, err

@@ -18,7 +18,7 @@ const batchSize = 50
 // planPush returns the changes that a push would make. It first waits until the nodes' declarations reflect
 // any recent configuration changes.
 func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in api.PlanIn) (api.PlanOut, error) {
-	out := api.PlanOut{Nodes: []api.NodePlan{}, Staged: d.releaser != nil}
+	out := api.PlanOut{Nodes: []api.NodePlan{}}
 	if in.Behind == (len(in.Nodes) > 0) {
 		return out, &api.Error{Code: api.CodeInvalidInput, Message: "either name nodes or select all out-of-date nodes", Remedy: "mesh plan, or mesh plan NODE"}
 	}
@@ -52,7 +52,7 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 		return out, err
 	}
 	// A caller who may plan the whole mesh sees each job among its module's steps.
-	planner := &pushPlanner{q: c.Store, scope: scope, retry: in.Retry, skipsJobs: in.Modules && in.Behind, reviews: in.Modules && out.Staged}
+	planner := &pushPlanner{q: c.Store, scope: scope, retry: in.Retry, skipsJobs: in.Modules && in.Behind, reviews: in.Modules && d.releaser != nil}
 	// Use at most half of the database connections, so that a large plan does not stall the controller.
 	planned, err := planner.plan(ctx, names, in.Behind, max(1, int(c.Store.Stat().MaxConns())/2))
 	if err != nil {

@@ -102,7 +102,7 @@ func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, r
 		hashes[node.Node] = node.Hash
 	}
 	// The installer changes modules of the control plane that work only together.
-	pushed, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: hashes, Retry: retry, Whole: plan.Staged})
+	pushed, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: hashes, Retry: retry, Whole: true})
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
 // App holds what every command shares: the streams and the global flags.
@@ -17,14 +19,16 @@ type App struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Getenv         func(string) string
+	Version        string
 	ReleaseURL     string // of this program's published files
 
 	ContextPath string
 	Output      string
 	Timeout     time.Duration
 	Yes         bool
-	commandName string // the command being run, for error messages
-	meshName    string // the mesh of the last client, for prompts
+	commandName string            // the command being run, for error messages
+	meshName    string            // the mesh of the last client, for prompts
+	lastClient  *apiclient.Client // for the controller's version in an error message
 
 	warnedOfSlowPoll bool
 }

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
@@ -20,6 +22,9 @@ func (a *App) CallMethod(cmd *cobra.Command, route string, args []string) error 
 	}
 	return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		response, err := client.Post(ctx, "/api/mesh/"+route, body)
+		if problem, ok := errors.AsType[*api.Error](err); ok && problem.Reason == api.ReasonUnknownField { // the user has typed its name
+			return &ExitError{Code: ExitUsage, Message: problem.Message, Hints: []string{problem.Remedy}}
+		}
 		if err != nil {
 			return err
 		}

@@ -41,6 +41,7 @@ func (a *App) NewClient(ctx context.Context) (*apiclient.Client, error) {
 	client.Waiting = func(cause error) {
 		fmt.Fprintf(a.Stderr, "%s; retrying for up to %s in case the controller is restarting\n", FirstLine(cause.Error()), ReconnectTimeout)
 	}
+	a.lastClient = client
 	return client, nil
 }
 

@@ -91,11 +91,21 @@ func (a *App) ReportError(ctx context.Context, err error) int {
 		return ExitTimeout
 	}
 	if problem, ok := errors.AsType[*api.Error](err); ok {
+		if problem.Reason == api.ReasonUnknownMethod || problem.Reason == api.ReasonUnknownField {
+			a.reportVersionMismatch(ctx, problem)
+			return ExitFailed
+		}
 		a.PrintError(problem.Message, strings.Split(problem.Remedy, "\n")...)
 		return ExitCodeForAPIError(problem.Code)
 	}
 	a.PrintError(err.Error())
 	return ExitFailed
+}
+
+// HasErrorReason reports whether the controller returned an error with the given reason and subject.
+func HasErrorReason(err error, reason, subject string) bool {
+	problem, ok := errors.AsType[*api.Error](err)
+	return ok && problem.Reason == reason && problem.Subject == subject
 }
 
 // ExitCodeForAPIError returns the exit code for the code of an [api.Error].

@@ -28,7 +28,7 @@ func (a *App) warnOfReversals(ctx context.Context, client *apiclient.Client, com
 	if errors.Is(err, apiclient.ErrUnreachable) { // the command would wait as long again
 		return err
 	}
-	if err != nil { // no file is watched, the caller may not read it, or the controller is older
+	if err != nil { // no file is watched, or the caller may not read it
 		return command()
 	}
 	result := command()

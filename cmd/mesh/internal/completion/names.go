@@ -9,21 +9,13 @@ import (
 )
 
 func completeModules(ctx context.Context, client api.Caller, prefix string) []string {
-	out, err := cli.ListAllModules(ctx, client, api.ModuleOverviewIn{Search: prefix})
-	if cli.IsMissingMethod(err, api.ModuleOverview) {
-		old, _ := api.ModuleList.Do(ctx, client, api.None{})
-		return cli.Collect(old.Modules, func(m api.ModuleStatus) string { return m.Module })
-	}
+	out, _ := cli.ListAllModules(ctx, client, api.ModuleOverviewIn{Search: prefix})
 	return cli.Collect(out.Modules, func(m api.ModuleSummary) string { return m.Module })
 }
 
 func completeNodes(ctx context.Context, client api.Caller, prefix string) []string {
 	out, err := api.NodeOverview.Do(ctx, client, api.NodeOverviewIn{Search: prefix, Limit: api.MaxPageSize})
-	switch {
-	case cli.IsMissingMethod(err, api.NodeOverview):
-		old, _ := api.NodeList.Do(ctx, client, api.None{})
-		return cli.Collect(old.Nodes, func(n api.Node) string { return n.Name })
-	case api.HasCode(err, api.CodeForbidden), err == nil && len(out.Nodes) == 0:
+	if api.HasCode(err, api.CodeForbidden) || (err == nil && len(out.Nodes) == 0) {
 		// A caller who may read no node can still name the nodes that run their modules.
 		running, _ := api.ResourceList.Do(ctx, client, api.ResourceListIn{})
 		return cli.Collect(running.Resources, func(r api.DeployedResource) string { return r.Node })

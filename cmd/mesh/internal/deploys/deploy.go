@@ -115,14 +115,8 @@ func Deploy(ctx context.Context, a *cli.App, client *apiclient.Client, options D
 	}
 	in.Replace = options.Replace && in.Commit != ""
 	op, err := operations.StartOperation(ctx, client, api.OperationDeploy, in)
-	if cli.IsUnknownField(err, "reapply") {
-		return cli.ControllerTooOldError("--reapply", "or repeat the original command")
-	}
-	if cli.IsUnknownField(err, "from") {
-		return cli.ControllerTooOldError("promotions from an environment", "or build its commit for production: mesh deploy "+in.Module+" --commit HASH")
-	}
 	if err != nil {
-		return releases.ExplainMissingSoak(err)
+		return err
 	}
 	op, release, err := WatchDeploy(ctx, a, client, op, &DeployWatcher{Detach: options.Detach, Logs: options.Logs})
 	if err != nil {

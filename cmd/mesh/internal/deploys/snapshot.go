@@ -17,7 +17,7 @@ import (
 // a checkout of that commit.
 func shipDirectory(ctx context.Context, a *cli.App, client *apiclient.Client, module string, options DeployOptions) (none api.Snapshot, _ error) {
 	stored, err := api.SnapshotShow.Do(ctx, client, api.ModuleRef{Module: module})
-	if cli.IsMissingMethod(err, api.SnapshotShow) || api.HasCode(err, api.CodeForbidden) {
+	if api.HasCode(err, api.CodeForbidden) {
 		return none, nil // the deploy ends with unshippedNote
 	}
 	newest := stored.Newest

@@ -88,7 +88,7 @@ func (c *Client) AwaitRefresh(ctx context.Context, beforeRefresh []api.Repositor
 }
 
 // IsPollPending reports whether the catalogue has yet to finish a poll that was requested after before was read.
-// An older controller does not report Pending, so the poll times are compared too.
+// The first poll of a new repository needs no request, so the poll times are compared too.
 func IsPollPending(before, now api.Repository) bool {
 	return now.State != api.RepositorySuspended && (now.Pending || now.LastChecked.Equal(before.LastChecked))
 }

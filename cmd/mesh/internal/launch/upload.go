@@ -48,9 +48,6 @@ func (c *Client) prepareSnapshot(ctx context.Context, p *Plan) error {
 		return ctx.Err()
 	}
 	stored, err := api.SnapshotShow.Do(ctx, c.API, api.ModuleRef{Module: p.Module.Name})
-	if api.HasCode(err, api.CodeNotFound) { // the next step reports that the controller is too old
-		return nil
-	}
 	if stored.Newest.Digest == "" {
 		return err
 	}

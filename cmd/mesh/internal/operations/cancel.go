@@ -92,9 +92,6 @@ func awaitCancelled(ctx context.Context, a *cli.App, client *apiclient.Client, c
 func CancelUnfinished(ctx context.Context, a *cli.App, client *apiclient.Client, kind api.OperationKind, filter api.OperationListIn) error {
 	filter.Active = true
 	list, err := api.OperationList.Do(ctx, client, filter)
-	if cli.IsMissingMethod(err, api.OperationList) {
-		return ErrNoOperations
-	}
 	if err != nil {
 		return err
 	}

@@ -25,12 +25,12 @@ type ModuleChanges struct {
 func ListChanges(ctx context.Context, client api.Caller, module string, heldBy *api.BackupRunRef) (changes ModuleChanges, _ error) {
 	const limit = 1000
 	started, err := api.OperationList.Do(ctx, client, api.OperationListIn{Module: module, Active: true, Limit: limit})
-	if err != nil && !cli.IsMissingMethod(err, api.OperationList) {
+	if err != nil {
 		return changes, err
 	}
 	active, err := api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Module: module, Active: true, Limit: limit})
 	if err != nil {
-		return changes, releases.ExplainMissingReleases(err)
+		return changes, err
 	}
 	changes.Releases = active.Releases
 	changes.Operations = slices.DeleteFunc(started.Operations, func(op api.Operation) bool {

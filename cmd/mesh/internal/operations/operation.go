@@ -26,15 +26,8 @@ func StartOperation[In any](ctx context.Context, client api.Caller, call api.Cal
 	}
 	request, cancel := grace.After(ctx, interruptGrace)
 	defer cancel()
-	op, err := call.Do(request, client, in)
-	if cli.IsMissingMethod(err, call) {
-		return op, ErrNoOperations
-	}
-	return op, err
+	return call.Do(request, client, in)
 }
-
-// ErrNoOperations is the error for a controller that predates operations.
-var ErrNoOperations = cli.ControllerTooOldError("this command", "or use the mesh command of the controller's release")
 
 // OperationWatcher prints the progress of an operation: its notes, its releases, and what it waits for.
 type OperationWatcher struct {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/planview"
-	"github.com/mesh-control/mesh/cmd/mesh/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -21,11 +20,7 @@ func PlanAndPush(ctx context.Context, a *cli.App, client *apiclient.Client, in a
 	if err != nil {
 		return err
 	}
-	switch {
-	case waves.Expect == "":
-	case plan.Hash == "":
-		return cli.ControllerTooOldError("a push with --expect", "")
-	case plan.Hash != waves.Expect:
+	if waves.Expect != "" && plan.Hash != waves.Expect {
 		return errUnexpectedPlan
 	}
 	if err := ConfirmAndPush(ctx, a, client, plan, in.Behind, waves); err != nil {
@@ -77,13 +72,8 @@ func ConfirmAndPush(ctx context.Context, a *cli.App, client *apiclient.Client, p
 		plan = behind
 	}
 	in, err := waves.request(plan)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case in.NoBackup && !plan.Staged:
-		return cli.ControllerTooOldError("a push with --no-backup", "or run mesh deploy MODULE --no-backup")
-	case in.Wave != "" && !waves.Detach && !plan.Staged:
-		return cli.ControllerTooOldError("waves that this command follows", "or add --detach")
 	}
 	show := func() {
 		if a.Yes {
@@ -100,7 +90,7 @@ func ConfirmAndPush(ctx context.Context, a *cli.App, client *apiclient.Client, p
 		return startRollout(ctx, a, client, in, waves.Soak)
 	}
 	out, err := push(ctx, a, client, in)
-	return ReportPushResult(a, out, plan, releases.ExplainMissingSoak(err))
+	return ReportPushResult(a, out, plan, err)
 }
 
 // reportAllHeldBack ends a push whose changes are all held back. Nobody may read the output of an unattended one, so it still makes its
@@ -140,7 +130,7 @@ func push(ctx context.Context, a *cli.App, client *apiclient.Client, in api.Push
 // the user selected the nodes by name, such a node is an error. If the user passed --behind (all out-of-date
 // nodes), the node is dropped with a warning.
 func ExcludeUnpushableNodes(a *cli.App, plan api.PlanOut, rollouts map[string]string, behind bool) (api.PlanOut, error) {
-	rest := api.PlanOut{Modules: plan.Modules, Staged: plan.Staged}
+	rest := api.PlanOut{Modules: plan.Modules}
 	for _, node := range plan.Nodes {
 		rollout := rollouts[node.Node]
 		switch {
@@ -165,7 +155,7 @@ func ExcludeUnpushableNodes(a *cli.App, plan api.PlanOut, rollouts map[string]st
 // splitHeldBackNodes splits a plan in two. behind has the nodes that a push would change. held has the nodes
 // with nothing to push, because all their pending changes are blocked.
 func splitHeldBackNodes(plan api.PlanOut) (behind, held api.PlanOut) {
-	behind = api.PlanOut{Modules: plan.Modules, Staged: plan.Staged}
+	behind = api.PlanOut{Modules: plan.Modules}
 	for _, node := range plan.Nodes {
 		if node.Behind {
 			behind.Nodes = append(behind.Nodes, node)
@@ -268,12 +258,8 @@ func ReportPushResult(a *cli.App, out api.PushOut, plan api.PlanOut, err error) 
 	return cli.SilentExit(pushExitCode(states, plan))
 }
 
-// PlanPush returns the plan of a push with its modules' releases, or without them from an older controller.
+// PlanPush returns the plan of a push with its modules' releases.
 func PlanPush(ctx context.Context, client *apiclient.Client, in api.PlanIn) (api.PlanOut, error) {
 	in.Modules = true
-	plan, err := api.DeliveryPlan.Do(ctx, client, in)
-	if _, older := cli.ErrorSubject(err, api.ReasonUnknownField); older {
-		return api.DeliveryPlan.Do(ctx, client, api.PlanIn{Nodes: in.Nodes, Behind: in.Behind, Retry: in.Retry})
-	}
-	return plan, err
+	return api.DeliveryPlan.Do(ctx, client, in)
 }

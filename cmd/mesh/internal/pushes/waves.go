@@ -36,9 +36,9 @@ func (w WaveOptions) PlanRequest(names []string) api.PlanIn {
 	return api.PlanIn{Nodes: names, Behind: len(names) == 0, Retry: w.Retry, Whole: w.Whole, NoBackup: w.NoBackup}
 }
 
-// request returns the push of a plan. It sets only the fields that matter, because older controllers refuse the newer ones.
+// request returns the push of a plan.
 func (w WaveOptions) request(plan api.PlanOut) (api.PushIn, error) {
-	in := api.PushIn{Plans: PlanHashesByNode(plan.Nodes), Retry: w.Retry, Whole: w.Whole && plan.Staged, NoBackup: w.NoBackup, Exact: w.Expect != ""}
+	in := api.PushIn{Plans: PlanHashesByNode(plan.Nodes), Retry: w.Retry, Whole: w.Whole, NoBackup: w.NoBackup, Exact: w.Expect != ""}
 	in.SoakSeconds = w.SoakSeconds
 	size, err := w.ResolveWaveSize(len(plan.Nodes))
 	if err != nil {

@@ -23,15 +23,8 @@ import (
 // Release plans a release, asks for confirmation, starts it and prints its result.
 func Release(ctx context.Context, a *cli.App, client *apiclient.Client, in api.ReleaseIn, question string, detach bool) error {
 	plan, err := api.ReleasePreview.Do(ctx, client, in)
-	switch {
-	case cli.IsUnknownField(err, "toVersion"):
-		return cli.ControllerTooOldError("versions of releases", "or pass --to the number that mesh history "+in.Module+" shows")
-	case cli.IsUnknownField(err, "keepConfig"):
-		return cli.ControllerTooOldError("--keep-config", "or roll back without it, and set the variables again")
-	case cli.IsUnknownField(err, "counts"):
-		return cli.ControllerTooOldError("copies of a container", "or add nodes, and run mesh scale "+in.Module+" REPLICAS")
-	case err != nil:
-		return ExplainMissingReleases(err)
+	if err != nil {
+		return err
 	}
 	delayed, err := plan.CheckStartable(ctx, client, in)
 	if err != nil {
@@ -60,9 +53,6 @@ func Release(ctx context.Context, a *cli.App, client *apiclient.Client, in api.R
 	}
 	if delayed != nil && (!release.Done() || release.State == api.ReleaseSucceeded) {
 		return errors.Join(a.PrintResult(release, func() {}), delayed)
-	}
-	if len(plan.Nodes) == 0 || (in.Stopped != nil && *in.Stopped) {
-		release.URLs = nil // an older controller reports them, although nothing serves them
 	}
 	return ReportPlanned(a, plan, WithoutShownWarnings(a, release, plan))
 }
@@ -106,17 +96,6 @@ func PrintServing(a *cli.App, plan api.ReleasePlan, release api.Release) {
 	default:
 		fmt.Fprintf(a.Stdout, "%s serves %s%s\n", plan.Module, plan.Source, requests)
 	}
-}
-
-// ErrNoReleases is the error for a controller that predates releases of single modules.
-var ErrNoReleases = cli.ControllerTooOldError("releases of single modules", "or use mesh build --behind and mesh push --behind")
-
-// ExplainMissingReleases replaces an older controller's error for a missing method with ErrNoReleases.
-func ExplainMissingReleases(err error) error {
-	if cli.IsMissingMethod(err, api.ReleasePreview) || cli.IsMissingMethod(err, api.ReleaseList) {
-		return ErrNoReleases
-	}
-	return err
 }
 
 // FollowRelease prints a release's progress until it is done.

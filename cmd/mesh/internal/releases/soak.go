@@ -22,11 +22,3 @@ func SoakSeconds(cmd *cobra.Command, soak time.Duration) (*int, error) {
 	}
 	return new(int((soak + time.Second - 1) / time.Second)), nil
 }
-
-// ExplainMissingSoak replaces an older controller's refusal of --soak.
-func ExplainMissingSoak(err error) error {
-	if cli.IsUnknownField(err, "soakSeconds") {
-		return cli.ControllerTooOldError("--soak", "or leave it out")
-	}
-	return err
-}

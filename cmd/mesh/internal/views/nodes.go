@@ -106,14 +106,6 @@ func PrintHistory(a *cli.App, generations []api.Generation) {
 	cli.PrintTable(a.Stdout, "nothing has been pushed to this node", []string{"GENERATION", "PUSHED", "BY", "STATE", "CHANGED", "NOTE"}, rows)
 }
 
-// ExplainMissingMonitoring replaces an older controller's error for a missing method with advice to upgrade.
-func ExplainMissingMonitoring(err error) error {
-	if cli.IsMissingMethod(err, api.UsageNodes) || cli.IsMissingMethod(err, api.UsageWorkloads) || cli.IsMissingMethod(err, api.MonitoringCA) {
-		return cli.ControllerTooOldError("resource use and metrics", "")
-	}
-	return err
-}
-
 // DescribeAddress formats a node's local and public address.
 func DescribeAddress(local, public string, remote bool) string {
 	switch {

@@ -29,8 +29,7 @@ func OpenStream[In any](ctx context.Context, a *cli.App, client *apiclient.Clien
 	return session, err
 }
 
-// isStreamUnavailable reports whether a stream did not open because the controller or the host is too old, or because
-// the host cannot reach the controller.
+// isStreamUnavailable reports whether a stream did not open because the host has none, or cannot reach the controller.
 func isStreamUnavailable(err error) bool {
 	reason := stream.ReasonOf(err)
 	return api.HasCode(err, api.CodeUnsupported) || reason == command.UnknownKind || reason == command.ControllerUnreachable

@@ -34,7 +34,6 @@ func (t *Streams) Handler(host *extension.Host, auth extension.Authenticator, ne
 			next.ServeHTTP(w, r)
 		}
 		if err != nil {
-			w.Header().Set("Upgrade", stream.Protocol) // lets a client tell this error from an older controller's
 			host.WriteProblem(w, r, err)
 		}
 	})

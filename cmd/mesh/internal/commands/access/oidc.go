@@ -23,7 +23,7 @@ func oidcCommand(a *cli.App) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.ApplyChangeIfConfirmed(cmd, "remove the OIDC provider and sign out its users?", func(ctx context.Context, client *apiclient.Client) error {
-				_, err := api.OIDCRemove.Do(ctx, cli.SignInClient{Caller: client}, api.None{})
+				_, err := api.OIDCRemove.Do(ctx, client, api.None{})
 				return err
 			}, "removed the OIDC provider")
 		},
@@ -71,7 +71,7 @@ Nobody can sign in until you map a group to a role with 'mesh oidc grant'.`,
 				in.ClientSecret = strings.TrimRight(string(secret), "\r\n")
 			}
 			return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				return cli.PrintCall(ctx, a, cli.SignInClient{Caller: client}, api.OIDCSet, in, func(settings api.SignInSettings) {
+				return cli.PrintCall(ctx, a, client, api.OIDCSet, in, func(settings api.SignInSettings) {
 					printProvider(a, settings, client)
 					fmt.Fprintln(a.Stderr, "hint: register the redirect URI with the provider, and map a group with mesh oidc grant GROUP ROLE")
 				})
@@ -122,7 +122,7 @@ func oidcShowCommand(a *cli.App) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) (err error) {
 				var out oidcSummary
-				if out.SignInSettings, err = api.SignInShow.Do(ctx, cli.SignInClient{Caller: client}, api.None{}); err != nil {
+				if out.SignInSettings, err = api.SignInShow.Do(ctx, client, api.None{}); err != nil {
 					return err
 				}
 				if out.GroupListOut, err = api.GroupList.Do(ctx, client, api.None{}); err != nil {
@@ -153,7 +153,7 @@ func groupMappingCommand(a *cli.App, call api.Call[api.GroupMapping, api.None], 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				grants, err := changeGrants(ctx, a, client, args[1], on, call == api.GroupRevoke, func(g api.Grant) error {
-					_, err := call.Do(ctx, cli.SignInClient{Caller: client}, api.GroupMapping{Group: args[0], Grant: g})
+					_, err := call.Do(ctx, client, api.GroupMapping{Group: args[0], Grant: g})
 					return err
 				})
 				if err != nil {

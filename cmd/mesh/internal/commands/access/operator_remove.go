@@ -38,9 +38,6 @@ func operatorRemoveCommand(a *cli.App) *cobra.Command {
 
 func showLeftovers(ctx context.Context, a *cli.App, client *apiclient.Client, operator api.OperatorRef) error {
 	out, err := api.OperatorLeftovers.Do(ctx, client, operator)
-	if cli.IsMissingMethod(err, api.OperatorLeftovers) {
-		return cli.ControllerTooOldError("--dry-run", "")
-	}
 	if err != nil {
 		return err
 	}
@@ -60,7 +57,7 @@ func removeOperator(ctx context.Context, a *cli.App, client *apiclient.Client, o
 	if errors.Is(err, apiclient.ErrUnreachable) {
 		return err
 	}
-	if err != nil && !cli.IsMissingMethod(err, api.OperatorLeftovers) { // a revocation must not depend on the list
+	if err != nil { // a revocation must not depend on the list
 		fmt.Fprintf(a.Stderr, "note: cannot list what %s leaves behind: %v\n", operator.Name, err)
 	}
 	printLeftovers(a.Stderr, operator.Name, out.Leftovers)

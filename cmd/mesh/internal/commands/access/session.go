@@ -56,6 +56,6 @@ func sessionCommand(a *cli.App) *cobra.Command {
 // callSignIn is like cli.CallAndPrint, for the methods that came with the dashboard.
 func callSignIn[In, Out any](a *cli.App, cmd *cobra.Command, call api.Call[In, Out], in In, printText func(Out)) error {
 	return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-		return cli.PrintCall(ctx, a, cli.SignInClient{Caller: client}, call, in, printText)
+		return cli.PrintCall(ctx, a, client, call, in, printText)
 	})
 }

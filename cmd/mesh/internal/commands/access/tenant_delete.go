@@ -42,9 +42,6 @@ func tenantDeleteCommand(a *cli.App) *cobra.Command {
 
 func deleteTenant(ctx context.Context, a *cli.App, client api.Caller, in api.TenantRemoveIn, typed string) error {
 	plan, err := api.TenantRemove.Do(ctx, client, api.TenantRemoveIn{Name: in.Name, DeleteData: in.DeleteData, DryRun: true})
-	if cli.IsMissingMethod(err, api.TenantRemove) { // that controller would leave the modules running
-		return cli.ControllerTooOldError("mesh tenant delete", "or use mesh tenant suspend "+in.Name+" meanwhile")
-	}
 	if err != nil {
 		return err
 	}

@@ -115,12 +115,9 @@ func changeConfig(ctx context.Context, a *cli.App, client *apiclient.Client, opt
 		return err
 	}
 	if options.deploy {
-		return deployConfig(ctx, a, client, options.ConfigChangeIn)
+		return deployChange(ctx, a, client, options.Module, api.DeployChange{Config: &options.ConfigChangeIn})
 	}
 	config, err := api.ConfigChange.Do(ctx, client, options.ConfigChangeIn)
-	if cli.IsMissingMethod(err, api.ConfigChange) {
-		return cli.ControllerTooOldError("mesh config", "or declare a secret in module.json")
-	}
 	if err != nil {
 		return err
 	}
@@ -131,13 +128,6 @@ func changeConfig(ctx context.Context, a *cli.App, client *apiclient.Client, opt
 		} else {
 			fmt.Fprintf(a.Stdout, "changed %s of %s; deploy the change with: mesh deploy %[2]s --keep-build\n", changed, options.Module)
 		}
-	})
-}
-
-func deployConfig(ctx context.Context, a *cli.App, client *apiclient.Client, in api.ConfigChangeIn) error {
-	return deployChange(ctx, a, client, in.Module, api.DeployChange{Config: &in}, func() error {
-		_, err := api.ConfigChange.Do(ctx, client, in)
-		return err
 	})
 }
 

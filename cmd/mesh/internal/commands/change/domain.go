@@ -52,10 +52,7 @@ func domainChangeCommand(a *cli.App, command *cobra.Command, call api.Call[api.D
 				if all, err := api.DomainList.Do(ctx, client, api.None{}); err == nil { // the role may not allow it
 					checkAddedDomain(ctx, a, change, all)
 				}
-				return deployChange(ctx, a, client, in.Module, change, func() error {
-					_, err := call.Do(ctx, client, in)
-					return err
-				})
+				return deployChange(ctx, a, client, in.Module, change)
 			}
 			all, err := call.Do(ctx, client, in)
 			if err != nil {

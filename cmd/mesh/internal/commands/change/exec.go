@@ -22,7 +22,7 @@ func execCommand(a *cli.App) *cobra.Command {
 			"without a limit. Standard input is forwarded unless it is a terminal; use -it for a shell. The\n" +
 			"command is killed if the stream breaks, or after --timeout if you set that flag.\n" +
 			"In a VM or sandbox, the command runs in the guest, as root.\n\n" +
-			"With -o json, or an older controller or host, the limits are ten minutes, 1 MiB of input and\n" +
+			"With -o json, or if the node cannot open a stream, the limits are ten minutes, 1 MiB of input and\n" +
 			"256 KiB of each output. Truncated output always causes a non-zero exit code.\n\n" + cli.ExitHelp,
 		Example: "  mesh exec shop/server --node n1 -- ls /data\n  mesh exec -it shop -- sh\n" +
 			"  mesh exec postgres -- pg_dump -U postgres shop > shop.sql\n  mesh exec --sandbox 4xw2k7abcdef -- uname -a",

@@ -58,9 +58,6 @@ func removeModule(ctx context.Context, a *cli.App, client *apiclient.Client, in 
 	preview := in
 	preview.DryRun = true
 	plan, err := api.ModuleRemove.Do(ctx, client, preview)
-	if cli.IsMissingMethod(err, api.ModuleRemove) {
-		return cli.ControllerTooOldError("mesh rm", "or use mesh deploy "+in.Module+" --replicas 0")
-	}
 	if err != nil {
 		return err
 	}

@@ -53,15 +53,6 @@ func (f *conditionFlags) parse(cmd *cobra.Command) (*api.RouteConditions, error)
 	return &conditions, nil
 }
 
-func explainMissingConditions(err error) error {
-	for _, field := range []string{"conditions", "change/protect/conditions", "change/removeConditions"} {
-		if cli.IsUnknownField(err, field) {
-			return cli.ControllerTooOldError("--from and --auth", "")
-		}
-	}
-	return err
-}
-
 func nameProtections(password, from, auth bool) string {
 	var names []string
 	if from {

@@ -29,9 +29,6 @@ func routeExposeCommand(a *cli.App) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				exposure, err := api.RouteExpose.Do(ctx, client, api.RouteExposeIn{Service: args[0], Host: args[1]})
-				if cli.IsMissingMethod(err, api.RouteExpose) {
-					return cli.ControllerTooOldError(cmd.CommandPath(), "")
-				}
 				if err == nil {
 					exposure, err = awaitExposure(ctx, a, client, exposure)
 				}

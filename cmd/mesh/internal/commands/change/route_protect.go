@@ -73,7 +73,7 @@ func routeProtectCommand(a *cli.App) *cobra.Command {
 			if in.Conditions != nil {
 				pending = "%s keeps its present protection until you run: mesh deploy %[1]s --keep-build\n"
 			}
-			return explainMissingConditions(changeProtection(a, cmd, options, api.RouteProtect, in, "set "+what+" for %s\n", pending))
+			return changeProtection(a, cmd, options, api.RouteProtect, in, "set "+what+" for %s\n", pending)
 		},
 	}
 	options.addFlags(command)
@@ -124,7 +124,7 @@ func routeUnprotectCommand(a *cli.App) *cobra.Command {
 			conditions.RouteSelector = options.RouteSelector
 			options.change.RemoveConditions = &conditions
 			done := "removed " + nameProtections(false, conditions.From, conditions.Auth) + " for %s\n"
-			return explainMissingConditions(changeProtection(a, cmd, options, api.RouteRemoveConditions, conditions, done, pending))
+			return changeProtection(a, cmd, options, api.RouteRemoveConditions, conditions, done, pending)
 		},
 	}
 	options.addFlags(command)
@@ -137,16 +137,10 @@ func routeUnprotectCommand(a *cli.App) *cobra.Command {
 func changeProtection[In any](a *cli.App, cmd *cobra.Command, options protectOptions, call api.Call[In, api.RoutePasswordOut], in In, done, pending string) error {
 	return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		if options.deploy {
-			return deployChange(ctx, a, client, options.Target, options.change, func() error {
-				_, err := call.Do(ctx, client, in)
-				return err
-			})
+			return deployChange(ctx, a, client, options.Target, options.change)
 		}
 		out, err := call.Do(ctx, client, in)
-		switch {
-		case cli.IsMissingMethod(err, call):
-			return cli.ControllerTooOldError(cmd.CommandPath(), "")
-		case err != nil:
+		if err != nil {
 			return err
 		}
 		for _, warning := range out.Warnings {

@@ -37,10 +37,7 @@ func secretCommand(a *cli.App) *cobra.Command {
 			}
 			in.Value = value
 			return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				switch _, err := api.SecretGive.Do(ctx, client, in); {
-				case cli.IsUnknownField(err, "previews"):
-					return cli.ControllerTooOldError("--previews", "or give the secret to each preview")
-				case err != nil:
+				if _, err := api.SecretGive.Do(ctx, client, in); err != nil {
 					return err
 				}
 				warnTrailingNewline(a.Stderr, value)
@@ -135,9 +132,6 @@ func secretRemoveCommand(a *cli.App) *cobra.Command {
 					return err
 				}
 				_, err := api.SecretRemove.Do(ctx, client, in)
-				if cli.IsMissingMethod(err, api.SecretRemove) {
-					return cli.ControllerTooOldError("mesh secret rm", "")
-				}
 				return err
 			}, "deleted %s", secret)
 		},

@@ -13,8 +13,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
-var errNoRestorePoints = cli.ControllerTooOldError("restore points", "or pass --no-backup to delete the data permanently")
-
 // awaitDeletion also prints the restore point of a run that has failed, because it may have deleted part of the data.
 func awaitDeletion(ctx context.Context, a *cli.App, client *apiclient.Client, run api.BackupRun) error {
 	_, err := backups.AwaitBackupRun(ctx, a, client, run)
@@ -27,9 +25,6 @@ func saveAndDropDatabases(ctx context.Context, a *cli.App, client *apiclient.Cli
 		return api.DatabaseDrop.Do(ctx, client, in)
 	}
 	out, err := api.DatabaseDropWithBackup.Do(ctx, backups.AfterScheduledBackups(a, client), in)
-	if cli.IsMissingMethod(err, api.DatabaseDropWithBackup) {
-		return out.DatabaseDropOut, errNoRestorePoints
-	}
 	if err != nil {
 		return out.DatabaseDropOut, err
 	}
@@ -62,9 +57,6 @@ func erasePoints(ctx context.Context, a *cli.App, client *apiclient.Client, in a
 	rehearsal := in
 	rehearsal.DryRun = true
 	plan, err := api.BackupErase.Do(ctx, client, rehearsal)
-	if cli.IsMissingMethod(err, api.BackupErase) {
-		return cli.ControllerTooOldError("restore points", "it has none to erase")
-	}
 	if err != nil {
 		return err
 	}

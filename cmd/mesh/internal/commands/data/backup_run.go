@@ -20,11 +20,7 @@ func withBackups(a *cli.App, cmd *cobra.Command, fn func(ctx context.Context, cl
 		if !cmd.Flags().Changed("timeout") {
 			ctx = cmd.Context()
 		}
-		err := fn(ctx, client)
-		if route, missing := cli.ErrorSubject(err, api.ReasonUnknownMethod); missing && strings.HasPrefix(route, "backups/") {
-			return cli.ControllerTooOldError("backups of modules' data", "mesh backup -o FILE backs up the mesh itself")
-		}
-		return err
+		return fn(ctx, client)
 	})
 }
 

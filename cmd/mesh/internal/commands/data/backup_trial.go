@@ -31,9 +31,6 @@ func backupTrialCommand(a *cli.App) *cobra.Command {
 
 func tryBackup(ctx context.Context, a *cli.App, client *apiclient.Client, module string) error {
 	run, err := api.BackupTrial.Do(ctx, backups.AfterScheduledBackups(a, client), api.ModuleRef{Module: module})
-	if cli.IsMissingMethod(err, api.BackupTrial) {
-		return cli.ControllerTooOldError("trial restores", "restic check --read-data verifies a module's repository")
-	}
 	if err != nil {
 		return err
 	}

@@ -176,9 +176,6 @@ func importDatabase(ctx context.Context, a *cli.App, client *apiclient.Client, i
 	rehearsal := in
 	rehearsal.DryRun = true
 	plan, err := api.BackupImport.Do(ctx, client, rehearsal)
-	if _, missing := cli.ErrorSubject(err, api.ReasonUnknownMethod); missing {
-		return cli.ControllerTooOldError("imports", "mesh port-forward connects your own client to the server")
-	}
 	if err != nil {
 		return err
 	}

@@ -95,9 +95,6 @@ func removeVolume(ctx context.Context, a *cli.App, client *apiclient.Client, in 
 	}
 	if !noBackup {
 		run, err := api.VolumeRemoveWithBackup.Do(ctx, backups.AfterScheduledBackups(a, client), in)
-		if cli.IsMissingMethod(err, api.VolumeRemoveWithBackup) {
-			return errNoRestorePoints
-		}
 		if err != nil {
 			return err
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
-	"github.com/mesh-control/mesh/cmd/mesh/internal/views"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -66,8 +65,8 @@ func showCapacity(ctx context.Context, a *cli.App, client api.Caller, in api.Cap
 		return err
 	}
 	usage, err := api.UsageNodes.Do(ctx, client, api.NodeUsageIn{})
-	if api.HasCode(err, api.CodeNotFound) || api.HasCode(err, api.CodeForbidden) {
-		fmt.Fprintln(a.Stderr, "unused amounts are not shown:", views.ExplainMissingMonitoring(err))
+	if api.HasCode(err, api.CodeForbidden) {
+		fmt.Fprintln(a.Stderr, "unused amounts are not shown:", err)
 	} else if err != nil {
 		return err
 	}

@@ -29,10 +29,6 @@ func exportCommand(a *cli.App) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				out, err := api.StateExportAll.Do(ctx, client, api.None{})
-				if cli.IsMissingMethod(err, api.StateExportAll) {
-					fmt.Fprintln(a.Stderr, "warning: the controller is too old to export config, access and the other managed lists")
-					out, err = api.StateExport.Do(ctx, client, api.None{})
-				}
 				if err != nil {
 					return err
 				}
@@ -87,9 +83,6 @@ func applyCommand(a *cli.App) *cobra.Command {
 					views.PrintUnreadRepositories(a, unread)
 				}
 				plan, err := api.StatePlan.Do(ctx, client, in)
-				if cli.IsUnknownField(err, "encrypted") {
-					return cli.ControllerTooOldError("encrypted files", "")
-				}
 				if err != nil {
 					return err
 				}

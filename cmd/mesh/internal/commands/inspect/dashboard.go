@@ -87,7 +87,7 @@ controller, until you press Ctrl-C. For a team, serve it through the ingress wit
 
 // openDashboard creates a sign-in link, prints it and opens it. The link leads to localURL, if that is not empty.
 func openDashboard(ctx context.Context, a *cli.App, client *apiclient.Client, localURL string, options dashboardOptions) error {
-	out, err := api.SignInLink.Do(ctx, cli.SignInClient{Caller: client}, api.SignInLinkIn{ValidSeconds: int(options.valid.Seconds())})
+	out, err := api.SignInLink.Do(ctx, client, api.SignInLinkIn{ValidSeconds: int(options.valid.Seconds())})
 	if err != nil {
 		return err
 	}
@@ -185,9 +185,9 @@ func dashboardURLCommand(a *cli.App) *cobra.Command {
 					fmt.Fprintln(a.Stdout, cmp.Or(settings.PublicURL, client.URL()))
 				}
 				if len(args) == 0 && !remove {
-					return cli.PrintCall(ctx, a, cli.SignInClient{Caller: client}, api.SignInShow, api.None{}, printURL)
+					return cli.PrintCall(ctx, a, client, api.SignInShow, api.None{}, printURL)
 				}
-				return cli.PrintCall(ctx, a, cli.SignInClient{Caller: client}, api.SignInSetURL, in, printURL)
+				return cli.PrintCall(ctx, a, client, api.SignInSetURL, in, printURL)
 			})
 		},
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
-	"github.com/mesh-control/mesh/cmd/mesh/internal/releases"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/views"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -35,7 +34,7 @@ func releaseHistoryCommand(a *cli.App) *cobra.Command {
 					return cli.PrintCall(ctx, a, client, api.NodeHistory, in, func(out api.NodeHistoryOut) { views.PrintHistory(a, out.Generations) })
 				}, func() error {
 					in := api.ReleaseListIn{Module: args[0], Limit: limit}
-					return releases.ExplainMissingReleases(cli.PrintCall(ctx, a, client, api.ReleaseList, in, func(out api.ReleaseListOut) { printReleases(a, out) }))
+					return cli.PrintCall(ctx, a, client, api.ReleaseList, in, func(out api.ReleaseListOut) { printReleases(a, out) })
 				})
 			})
 		},

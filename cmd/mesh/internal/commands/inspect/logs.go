@@ -85,15 +85,6 @@ func logsCommand(a *cli.App) *cobra.Command {
 // firstResponseHold.
 func printLogs(ctx context.Context, a *cli.App, client *apiclient.Client, in api.ResourceLogsIn, options logOptions) error {
 	submitted, err := api.ResourceLogs.Do(ctx, client, in)
-	if cli.IsUnknownField(err, "grep") || cli.IsUnknownField(err, "until") {
-		return cli.ControllerTooOldError("--grep and --until", "mesh logs "+in.Module+" --tail 0 prints the recent lines")
-	}
-	if cli.IsUnknownField(err, "sandbox") {
-		return cli.ControllerTooOldError("--sandbox", "mesh console --sandbox "+in.Sandbox+" shows new output")
-	}
-	if cli.IsUnknownField(err, "previous") {
-		return cli.ControllerTooOldError("--previous", "mesh status "+in.Module+" shows the last output of a failed release")
-	}
 	if err != nil {
 		return err
 	}

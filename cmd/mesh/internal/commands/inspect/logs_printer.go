@@ -60,7 +60,7 @@ func (p *logPrinter) addFirstResponse(c api.Command) command.Cursors {
 	}
 	var out command.LogsOut
 	if ok && p.search && workload.DecodeCommandResult(c, &out) == nil && !out.Archived {
-		p.PrintError(c.Node + ": the lines of earlier releases are missing, because its host or the controller is too old to search them; upgrade the mesh")
+		p.PrintError(c.Node + ": the lines of earlier releases are missing, because its host is too old to search them; upgrade the mesh")
 	}
 	if p.awaited--; p.awaited == 0 {
 		p.printLines(p.window.Flush())

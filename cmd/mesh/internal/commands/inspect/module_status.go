@@ -43,14 +43,14 @@ func showModuleStatus(ctx context.Context, a *cli.App, client *apiclient.Client,
 	}
 	history, err := api.ReleaseList.Do(ctx, client, api.ReleaseListIn{Module: name, Limit: 1})
 	if err != nil {
-		return releases.ExplainMissingReleases(err)
+		return err
 	}
 	health := healthOf(status, status.Modules[i])
 	out := ModuleStatusOutput{ModuleReplicas: replicasOf(status, name), State: health.State, Health: health, Source: status.Modules[i]}
 	if len(history.Releases) > 0 && history.Releases[0].ID != 0 {
 		out.Release = &history.Releases[0]
 	}
-	detail, _ := api.ModuleShow.Do(ctx, client, api.ModuleRef{Module: name}) // an older controller or a narrower role shows no commit
+	detail, _ := api.ModuleShow.Do(ctx, client, api.ModuleRef{Module: name}) // a narrower role shows no commit
 	out.Deployed, out.newestBuild = detail.Deployed, status.Commits[out.Source.BuiltFrom]
 	out.PathRules, out.Written, out.Processes = detail.PathRules, detail.Written, detail.Processes
 	if out.Changes, err = operations.ListChanges(ctx, client, name, detail.HeldBy); err != nil {
@@ -122,7 +122,7 @@ func healthOf(status api.Status, m api.ModuleStatus) api.ModuleHealth {
 	if i := slices.IndexFunc(status.Health, func(h api.ModuleHealth) bool { return h.Module == m.Module }); i >= 0 {
 		return status.Health[i]
 	}
-	return inferHealth(status, m)
+	return api.ModuleHealth{Module: m.Module, State: api.ModuleUnknown}
 }
 
 // healthNote returns a verdict's explanation and next command for a table.
@@ -149,37 +149,6 @@ func printExplanation(a *cli.App, health api.ModuleHealth) {
 	if health.Problem != nil {
 		cli.PrintOutput(a.Stdout, health.Problem.Fault.Output)
 	}
-}
-
-// inferHealth approximates the verdict on a module for a controller that sends none.
-func inferHealth(status api.Status, m api.ModuleStatus) api.ModuleHealth {
-	verdict := func(state, summary string) api.ModuleHealth {
-		return api.ModuleHealth{Module: m.Module, State: state, Summary: summary, Next: "mesh why " + m.Module}
-	}
-	replicas := replicasOf(status, m.Module)
-	if replicas.Stopped {
-		return verdict(api.ModuleStopped, "stopped")
-	}
-	if m.State != api.ModuleOK {
-		return verdict(m.State, views.SourceNote(m))
-	}
-	for _, node := range status.Nodes {
-		switch on := node.On(m.Module); {
-		case on == nil || !slices.Contains(m.Nodes, node.Name):
-		case node.State == api.NodeSilent || node.State == api.NodeNeverHeard || node.State == api.NodeCloned:
-			return verdict(api.ModuleUnknown, node.Name+" is "+node.State)
-		case on.State == api.NodeModuleFailing || on.State == api.NodeModuleBlocked:
-			return verdict(on.State, on.State+" on "+node.Name)
-		case on.State != api.NodeModuleRunning && api.ApplyFailed(node.State):
-			return verdict(node.State, "the last push failed on "+node.Name)
-		case on.State != api.NodeModuleRunning:
-			return verdict(api.ModulePending, "not applied on "+node.Name+" yet")
-		}
-	}
-	if replicas.Ready < replicas.Wanted {
-		return verdict(api.ModuleDegraded, cli.Pluralize(replicas.Wanted-replicas.Ready, "replica")+" not ready")
-	}
-	return api.ModuleHealth{Module: m.Module, State: api.ModuleOK}
 }
 
 func printWrittenPaths(a *cli.App, paths []api.WrittenPath) {

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
-	"github.com/mesh-control/mesh/cmd/mesh/internal/views"
 	"github.com/mesh-control/mesh/internal/promconfig"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -56,7 +55,7 @@ func controllerCA(a *cli.App, cmd *cobra.Command) (pem string, err error) {
 	err = a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 		out, err := api.MonitoringCA.Do(ctx, client, api.None{})
 		if err != nil {
-			return views.ExplainMissingMonitoring(err)
+			return err
 		}
 		pem = out.PEM
 		return nil

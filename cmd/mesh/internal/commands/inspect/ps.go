@@ -22,7 +22,7 @@ func psCommand(a *cli.App) *cobra.Command {
 			if len(args) == 1 {
 				in.Module = args[0]
 			}
-			err := cli.CallAndPrint(a, cmd, api.ResourceList, in, func(out api.ResourceListOut) {
+			return cli.CallAndPrint(a, cmd, api.ResourceList, in, func(out api.ResourceListOut) {
 				if out.Stopped {
 					fmt.Fprintf(a.Stdout, "%s is stopped; mesh start %[1]s starts it\n", in.Module)
 				}
@@ -30,10 +30,6 @@ func psCommand(a *cli.App) *cobra.Command {
 					views.PrintResources(a, out.Resources, out.Commits)
 				}
 			})
-			if cli.IsMissingMethod(err, api.ResourceList) {
-				return cli.ControllerTooOldError("mesh ps", "mesh node show NODE lists the resources of one node")
-			}
-			return err
 		},
 	}
 	cmdline.AddSingleNodeFlag(cmd, &in.Node, "list only the resources on this node")

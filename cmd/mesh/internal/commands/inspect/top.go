@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
-	"github.com/mesh-control/mesh/cmd/mesh/internal/views"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -101,7 +100,7 @@ func runTop(a *cli.App, cmd *cobra.Command, options topOptions, sorts []string, 
 		result, printText, err := view(ctx, client)
 		switch {
 		case err != nil:
-			return views.ExplainMissingMonitoring(err)
+			return err
 		case !options.watch:
 			return a.PrintResult(result, func() { printText(a.Stdout) })
 		case a.Output == "json":

@@ -93,9 +93,6 @@ func deployCommand(a *cli.App) *cobra.Command {
 // listDeploys returns a module's deploys and launches, newest first.
 func listDeploys(ctx context.Context, client api.Caller, module string) ([]api.Operation, error) {
 	list, err := api.OperationList.Do(ctx, client, api.OperationListIn{Module: module})
-	if cli.IsMissingMethod(err, api.OperationList) {
-		return nil, operations.ErrNoOperations
-	}
 	return slices.DeleteFunc(list.Operations, func(op api.Operation) bool { return op.Kind != api.KindDeploy && op.Kind != api.KindLaunch }), err
 }
 

@@ -2,7 +2,6 @@ package loop
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -88,9 +87,6 @@ func deployAll(ctx context.Context, a *cli.App, client *apiclient.Client, in api
 	in.SoakSeconds = options.Request.SoakSeconds
 	in.Review = !a.Yes
 	op, err := operations.StartOperation(ctx, client, api.OperationDeployAll, in)
-	if errors.Is(err, operations.ErrNoOperations) {
-		return cli.ControllerTooOldError("--all", "or run mesh build, apply and push with --behind")
-	}
 	if err != nil {
 		return err
 	}

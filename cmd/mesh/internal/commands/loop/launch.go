@@ -15,7 +15,6 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/launch"
 	"github.com/mesh-control/mesh/internal/shortlist"
-	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
@@ -29,8 +28,6 @@ type launchOptions struct {
 	tenant, pool    string
 	dryRun          bool
 }
-
-var errNoLaunch = cli.ControllerTooOldError("mesh launch", "or use mesh module init, mesh repo add and mesh deploy")
 
 // launchOutput is the JSON output of `mesh launch`.
 type launchOutput struct {
@@ -103,10 +100,6 @@ func launchModule(ctx context.Context, a *cli.App, client *apiclient.Client, o l
 	}
 	launcher := a.Launcher(client)
 	plan, err := planLaunch(ctx, a, launcher, o)
-	if cli.IsMissingMethod(err, api.SnapshotList) || cli.IsMissingMethod(err, api.LaunchCompare) ||
-		cli.IsMissingMethod(err, api.RepositoryInspect) || cli.IsMissingMethod(err, api.SnapshotInspect) {
-		return errNoLaunch
-	}
 	if err == nil {
 		err = explainComposeNeeds(plan, o.dryRun)
 	}

@@ -20,9 +20,6 @@ import (
 
 // applyLaunch uploads a plan's source if necessary, and has the controller launch it.
 func applyLaunch(ctx context.Context, a *cli.App, client *apiclient.Client, plan *launch.Plan, o launchOptions) error {
-	if _, err := listDeploys(ctx, client, plan.Module.Name); errors.Is(err, operations.ErrNoOperations) { // before any file is written
-		return err
-	}
 	in, err := a.Launcher(client).Prepare(ctx, plan)
 	if err != nil {
 		return err

@@ -10,7 +10,6 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/planview"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/pushes"
-	"github.com/mesh-control/mesh/cmd/mesh/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
@@ -99,7 +98,7 @@ func planNodes(ctx context.Context, a *cli.App, client *apiclient.Client, nodes 
 func planModule(ctx context.Context, a *cli.App, client *apiclient.Client, module string, exitCode, retry bool) error {
 	plan, err := api.ReleasePreview.Do(ctx, client, api.ReleaseIn{Module: module, Retry: retry})
 	if err != nil {
-		return releases.ExplainMissingReleases(err)
+		return err
 	}
 	err = a.PrintResult(plan, func() { planview.PrintReleasePlan(a, plan, true) })
 	if err == nil && exitCode && len(plan.Steps)+len(plan.Blocked) > 0 {

@@ -18,9 +18,6 @@ import (
 
 func planRef(ctx context.Context, a *cli.App, client *apiclient.Client, in api.RefPlanIn, exitCode bool) error {
 	plan, err := api.StatePlanRef.Do(ctx, client, in)
-	if cli.IsMissingMethod(err, api.StatePlanRef) {
-		return cli.ControllerTooOldError("plans of a ref", "")
-	}
 	if err != nil {
 		return err
 	}

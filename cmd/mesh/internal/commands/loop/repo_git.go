@@ -31,9 +31,6 @@ func repoGitCommand(a *cli.App) *cobra.Command {
 			var access api.GitAccess
 			err := a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) (err error) {
 				access, err = api.RepositoryGitAccess.Do(ctx, client, api.None{})
-				if cli.IsMissingMethod(err, api.RepositoryGitAccess) {
-					return cli.ControllerTooOldError("mesh repo git", "its git server needs no token, so run git directly")
-				}
 				return err
 			})
 			if err != nil {

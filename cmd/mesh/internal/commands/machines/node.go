@@ -96,7 +96,7 @@ func inviteCommand(a *cli.App) *cobra.Command {
 			if in.Labels, err = cmdline.ParseNameValuePairs("--label", labels); err != nil {
 				return err
 			}
-			if cmd.Flags().Changed("valid") { // older controllers reject the field
+			if cmd.Flags().Changed("valid") {
 				if valid < time.Second || valid > 24*time.Hour {
 					return cli.UsageError("--valid must be between 1s and 24h")
 				}

@@ -132,11 +132,6 @@ func (k *keyReplacement) startRepair(ctx context.Context, key archive.Key) error
 
 func (k *keyReplacement) replaceOnServer(ctx context.Context, keyFile string) error {
 	status, err := api.KeysShow.Do(ctx, k.Client, api.None{})
-	if cli.IsMissingMethod(err, api.KeysShow) {
-		return &cli.ExitError{Code: cli.ExitFailed, Message: "the controller is too old to get new keys", Hints: []string{
-			"first run: mesh setup " + k.Server.Host.Destination + " --upgrade",
-		}}
-	}
 	if err != nil {
 		return err
 	}

@@ -255,13 +255,7 @@ func (s *ServerSetup) ensureIngress(ctx context.Context, node api.Node, present,
 		}
 	}
 	s.announce("starting the ingress")
-	err := s.deployOwnModule(ctx, api.LastBuild, api.AssignIn{Module: schema.IngressModule, Node: node.Name, Settings: wanted})
-	if api.HasCode(err, api.CodeInvalidInput) {
-		return &cli.ExitError{Code: cli.ExitFailed, Message: err.Error(), Hints: []string{
-			"a mesh of an earlier release first needs: mesh setup " + s.Server.Host.Destination + " --upgrade",
-		}}
-	}
-	return err
+	return s.deployOwnModule(ctx, api.LastBuild, api.AssignIn{Module: schema.IngressModule, Node: node.Name, Settings: wanted})
 }
 
 // setUpDomain sets the default domain, checks its DNS record and offers certificates.

@@ -33,7 +33,7 @@ func (s *ServerSetup) addNode(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	keys, err := readKeyStatus(ctx, s.Client)
+	keys, err := api.KeysShow.Do(ctx, s.Client, api.None{})
 	if err != nil {
 		return err
 	}
@@ -68,15 +68,6 @@ func (s *ServerSetup) addNode(ctx context.Context) (err error) {
 	return s.PrintDone("%s is the node %s", s.Server.Host.Destination, s.Join)
 }
 
-// readKeyStatus returns an empty status for a controller that is too old to replace its keys.
-func readKeyStatus(ctx context.Context, client api.Caller) (api.KeyStatus, error) {
-	status, err := api.KeysShow.Do(ctx, client, api.None{})
-	if cli.IsMissingMethod(err, api.KeysShow) {
-		return api.KeyStatus{}, nil
-	}
-	return status, err
-}
-
 // AddHostModule gives the new node the build of host that the other nodes run.
 func (s *ServerSetup) AddHostModule(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
@@ -95,7 +86,7 @@ func (s *ServerSetup) AddHostModule(ctx context.Context) error {
 	in := api.ReleaseIn{Module: "host", Kind: api.ReleaseScale, Nodes: []string{s.Join}, Reason: "join " + s.Join}
 	plan, err := api.ReleasePreview.Do(ctx, s.Client, in)
 	if err != nil {
-		return releases.ExplainMissingReleases(err)
+		return err
 	}
 	if slices.ContainsFunc(plan.Blocked, func(b api.Blocked) bool { return b.Reason == compose.PlatformMissing }) {
 		fmt.Fprintf(s.Stderr, "the deployed host is not built for the platform of %s, which keeps its packaged host until the next upgrade\n", s.Join)

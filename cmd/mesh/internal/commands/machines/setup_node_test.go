@@ -1,30 +1,12 @@
 package machines
 
 import (
-	"context"
-	"errors"
 	"testing"
 	"time"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
-
-// failingCaller returns one error for every call.
-type failingCaller struct{ err error }
-
-func (c failingCaller) Post(context.Context, string, []byte) ([]byte, error) { return nil, c.err }
-
-func TestReadKeyStatusIgnoresOnlyAMissingMethod(t *testing.T) {
-	missing := &api.Error{Code: api.CodeNotFound, Message: "unknown method " + api.KeysShow.Path()}
-	if _, err := readKeyStatus(t.Context(), failingCaller{missing}); err != nil {
-		t.Errorf("error from an old controller = %v, want nil", err)
-	}
-	refused := &api.Error{Code: api.CodeForbidden}
-	if _, err := readKeyStatus(t.Context(), failingCaller{refused}); !errors.Is(err, refused) {
-		t.Errorf("error = %v, want %v", err, refused)
-	}
-}
 
 func TestSetupJoinNeverReplacesAnotherMachine(t *testing.T) {
 	t.Parallel()

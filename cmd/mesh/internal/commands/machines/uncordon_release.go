@@ -44,7 +44,7 @@ func startWaitingReplicas(ctx context.Context, a *cli.App, client *apiclient.Cli
 // isReleaseRefusal reports whether a release was declined or not allowed to start, as opposed to having failed.
 func isReleaseRefusal(err error) bool {
 	if exit, ok := errors.AsType[*cli.ExitError](err); ok {
-		return exit.Declined || exit.Code == cli.ExitBlocked || errors.Is(err, releases.ErrNoReleases)
+		return exit.Declined || exit.Code == cli.ExitBlocked
 	}
 	return api.HasCode(err, api.CodeBlocked) || api.HasCode(err, api.CodeForbidden)
 }

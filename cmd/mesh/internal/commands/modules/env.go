@@ -80,7 +80,7 @@ func envRemoveCommand(a *cli.App) *cobra.Command {
 				data = "delete their data after the grace period"
 			}
 			return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
-				permanent := in.DeleteData && !a.Yes && !savesEnvironment(ctx, client, in)
+				permanent := in.DeleteData && !a.Yes && !savesEnvironment(in)
 				deletion := cli.DataChange{Action: "remove the modules of " + in.Name + " from all nodes, and " + data, Name: in.Name, Permanent: permanent}
 				if err := deletion.Confirm(ctx, a); err != nil {
 					return err
@@ -115,12 +115,8 @@ func removeEnvironment(ctx context.Context, a *cli.App, client *apiclient.Client
 }
 
 // savesEnvironment reports whether the controller writes restore points before it deletes an environment's data.
-func savesEnvironment(ctx context.Context, client *apiclient.Client, in api.EnvironmentRemoveIn) bool {
-	if in.NoBackup || in.Name == api.Previews || strings.HasPrefix(in.Name, "preview-") {
-		return false
-	}
-	_, err := api.BackupErase.Do(ctx, client, api.BackupEraseIn{Module: api.MeshBackups, DryRun: true})
-	return !cli.IsMissingMethod(err, api.BackupErase)
+func savesEnvironment(in api.EnvironmentRemoveIn) bool {
+	return !in.NoBackup && in.Name != api.Previews && !strings.HasPrefix(in.Name, "preview-")
 }
 
 // awaitEnvironmentPoints waits until a removed environment's data is saved and deleted, if it has any to save.

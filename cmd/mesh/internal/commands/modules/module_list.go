@@ -29,9 +29,6 @@ func moduleListCommand(a *cli.App) *cobra.Command {
 			}
 			return a.WithClient(cmd, func(ctx context.Context, client *apiclient.Client) error {
 				out, err := cli.ListAllModules(ctx, client, in)
-				if cli.IsMissingMethod(err, api.ModuleOverview) {
-					return cli.ControllerTooOldError("mesh module ls", "mesh status lists the modules")
-				}
 				if err != nil {
 					return err
 				}

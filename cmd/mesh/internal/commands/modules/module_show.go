@@ -30,11 +30,7 @@ func moduleShowCommand(a *cli.App) *cobra.Command {
 					return showModuleSource(ctx, a, client, args[0])
 				})
 			}
-			err := cli.CallAndPrint(a, cmd, api.ModuleShow, api.ModuleRef{Module: args[0]}, func(m api.ModuleDetail) { printModuleDetail(a, m) })
-			if cli.IsMissingMethod(err, api.ModuleShow) {
-				return cli.ControllerTooOldError("mesh module show", "mesh why "+args[0]+" explains the module's state")
-			}
-			return err
+			return cli.CallAndPrint(a, cmd, api.ModuleShow, api.ModuleRef{Module: args[0]}, func(m api.ModuleDetail) { printModuleDetail(a, m) })
 		},
 	}
 	command.Flags().BoolVar(&source, "source", false, "print the module.json that the mesh keeps for a launched snapshot, image or git URL")

@@ -56,9 +56,7 @@ func certDNSCommand(a *cli.App) *cobra.Command {
 }
 
 func setDNSProvider(ctx context.Context, a *cli.App, client *apiclient.Client, in api.CertificateDNSIn) error {
-	if _, err := api.CertificateDNS.Do(ctx, client, in); cli.IsMissingMethod(err, api.CertificateDNS) {
-		return cli.ControllerTooOldError("mesh cert dns", "or supply a wildcard certificate with mesh cert put")
-	} else if err != nil {
+	if _, err := api.CertificateDNS.Do(ctx, client, in); err != nil {
 		return err
 	}
 	out, err := api.CertificateList.Do(ctx, client, api.None{})

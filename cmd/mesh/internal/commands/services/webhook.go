@@ -97,15 +97,7 @@ func webhookAddCommand(a *cli.App) *cobra.Command {
 					return cli.UsageError("the file of --token-file is empty")
 				}
 			}
-			err = cli.CallAndPrint(a, cmd, api.WebhookAdd, in, func(out api.WebhookAddOut) { printNewWebhook(a, out) })
-			if in.Format == api.WebhookStandard && cli.IsUnknownField(err, "format") { // that controller has no other format
-				in.Format = ""
-				err = cli.CallAndPrint(a, cmd, api.WebhookAdd, in, func(out api.WebhookAddOut) { printNewWebhook(a, out) })
-			}
-			if slices.ContainsFunc([]string{"format", "token", "user", "from", "to", "repository"}, func(f string) bool { return cli.IsUnknownField(err, f) }) {
-				return cli.ControllerTooOldError("--format "+cmp.Or(in.Format, api.WebhookSMTP), "")
-			}
-			return err
+			return cli.CallAndPrint(a, cmd, api.WebhookAdd, in, func(out api.WebhookAddOut) { printNewWebhook(a, out) })
 		},
 	}
 	flags := add.Flags()
