@@ -72,6 +72,7 @@ func (l testMesh) collectAPIResponses(canaries ...string) string {
 			l.t.Fatal(err)
 		}
 		request.Header.Set("Authorization", "Bearer "+operator.Token)
+		request.Header.Set("User-Agent", "mesh-test")
 		response, err := client.Do(request)
 		if err != nil {
 			l.t.Fatal(err)

@@ -221,8 +221,9 @@ func (c *Controller) Handler() http.Handler {
 		Fingerprint: pki.ChainFingerprint(c.config.Certificate), Addresses: c.endpoints.ClientAddresses,
 	}
 	operators := extension.Operators{Store: c.pool}
-	methods := c.endpoints.Handler(c.withConsumerReadiness(c.Host.Handler(operators)))
-	all := c.streams.Handler(c.Host, operators, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, methods)))
+	callers := c.Host.RefuseOldCLIs(operators)
+	methods := c.endpoints.Handler(c.withConsumerReadiness(c.Host.Handler(callers)))
+	all := c.streams.Handler(c.Host, callers, c.monitoring.Handler(c.Host, operators, dashboard.New(pages, methods)))
 	return c.gateway.Handler(c.Host, appbackup.Handler(c.backups, c.Host, all), map[string]http.Handler{
 		api.ServiceDashboard: dashboard.New(pages, http.NotFoundHandler()), api.ServiceAPI: all,
 		api.ServiceMetrics: c.monitoring.PublicHandler(c.Host, operators, methods),

@@ -35,7 +35,7 @@ func addExtensionCommands(ctx context.Context, a *cli.App, root *cobra.Command, 
 	if err != nil {
 		return
 	}
-	client := apiclient.New(file).WithProxy(a.Getenv)
+	client := cli.NewAPIClient(file).WithProxy(a.Getenv)
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, extensionLookupTimeout)
 	defer cancel()

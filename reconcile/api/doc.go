@@ -14,6 +14,12 @@ const (
 	Mutation = "mutation"
 )
 
+// Values of the User-Agent header. A controller refuses the CLI of an earlier protocol, and no other client that names itself.
+const (
+	UserAgentCLI     = "mesh-cli/" // followed by the protocol number
+	UserAgentLibrary = "mesh-apiclient"
+)
+
 // Call declares one API method. In and Out are its request and response body types.
 type Call[In, Out any] struct {
 	Group  string

@@ -79,6 +79,8 @@ type Client struct {
 	ingressAddress  string
 	fallbackAddress atomic.Value // the last result of Fallback
 
+	// UserAgent names the program. The default is [api.UserAgentLibrary].
+	UserAgent string
 	// Fallback, if set, returns the host:port of a tunnel to the controller. It is called when no other address responds.
 	Fallback func(context.Context) (string, error)
 	// Patience is how long a call retries while the controller is unavailable, for example during an upgrade.
@@ -254,6 +256,7 @@ func (c *Client) send(ctx context.Context, call call, do func(*http.Request) (*h
 	}
 	request.Header.Set("Authorization", "Bearer "+c.token)
 	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set("User-Agent", cmp.Or(c.UserAgent, api.UserAgentLibrary))
 	if call.key != "" {
 		request.Header.Set("Idempotency-Key", call.key)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,12 +17,20 @@ import (
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // ContextFile returns the path of the context file: flagValue if set, otherwise $MESH_CONTEXT, otherwise the
 // default path.
 func (a *App) ContextFile(flagValue string) string {
 	return contexts.UserStore().Resolve(cmp.Or(flagValue, a.Getenv("MESH_CONTEXT")))
+}
+
+// NewAPIClient is like [apiclient.New], but tells the controller this CLI's protocol.
+func NewAPIClient(file apiclient.ContextFile) *apiclient.Client {
+	client := apiclient.New(file)
+	client.UserAgent = api.UserAgentCLI + strconv.Itoa(schema.Protocol)
+	return client
 }
 
 // NewClient returns a client for the controller named in the context file.
@@ -36,7 +45,7 @@ func (a *App) NewClient(ctx context.Context) (*apiclient.Client, error) {
 		return nil, err
 	}
 	a.meshName = contexts.UserStore().Describe(path, file)
-	client := apiclient.New(file).WithProxy(a.Getenv).WithContextPath(path)
+	client := NewAPIClient(file).WithProxy(a.Getenv).WithContextPath(path)
 	client.Patience, client.Fallback = ReconnectTimeout, a.sshFallback(file)
 	client.Waiting = func(cause error) {
 		fmt.Fprintf(a.Stderr, "%s; retrying for up to %s in case the controller is restarting\n", FirstLine(cause.Error()), ReconnectTimeout)

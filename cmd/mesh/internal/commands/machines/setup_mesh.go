@@ -152,7 +152,7 @@ func (s *ServerSetup) connectThroughSSH(ctx context.Context, store contexts.Stor
 		tokens = []string{stored.Token, operator.Token}
 	}
 	for _, file.Token = range tokens {
-		s.Client = apiclient.New(apiclient.ContextFile{URL: "https://" + address, Fingerprint: file.Fingerprint, Token: file.Token})
+		s.Client = cli.NewAPIClient(apiclient.ContextFile{URL: "https://" + address, Fingerprint: file.Fingerprint, Token: file.Token})
 		_, err := api.NodeList.Do(ctx, s.Client, api.None{})
 		if err == nil {
 			s.Client.Patience = cli.ReconnectTimeout
@@ -204,7 +204,7 @@ func (s *ServerSetup) openIngress(ctx context.Context, store contexts.Store, fil
 	} else if err := s.offerToOpenPorts(ctx, httpPort, port); err != nil {
 		return err
 	}
-	direct := apiclient.New(file).WithProxy(s.Getenv)
+	direct := cli.NewAPIClient(file).WithProxy(s.Getenv)
 	defer direct.Close()
 	direct.Patience = ingressStartTimeout
 	_, err = api.SystemVersion.Do(ctx, direct, api.None{})

@@ -32,7 +32,7 @@ func (s *ServerSetup) SaveOwnContext(ctx context.Context, store contexts.Store, 
 	fmt.Fprintf(s.Stderr, "this workstation is the operator %s\n", issued.Name)
 	file.Token = issued.Token
 	s.Client.Close()
-	s.Client = apiclient.New(apiclient.ContextFile{URL: s.Client.URL(), Fingerprint: file.Fingerprint, Token: file.Token})
+	s.Client = cli.NewAPIClient(apiclient.ContextFile{URL: s.Client.URL(), Fingerprint: file.Fingerprint, Token: file.Token})
 	s.Client.Patience = cli.ReconnectTimeout
 	return store.Save(s.Name, *file)
 }
