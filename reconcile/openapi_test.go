@@ -158,7 +158,7 @@ func TestOpenAPIMatchesRealRequestsAndResponses(t *testing.T) {
 	d.call("commands/cancel", object{"ids": []any{restart["id"]}})
 	d.call("commands/watch", object{"ids": []any{restart["id"]}})
 	d.call("nodes/label", object{"node": "n1", "labels": object{"zone": "eu"}})
-	for _, route := range []string{"nodes/show", "nodes/history", "nodes/drainPlan", "nodes/cordon", "nodes/uncordon", "nodes/prune", "usage/history"} {
+	for _, route := range []string{"nodes/show", "nodes/history", "nodes/drainPreview", "nodes/cordon", "nodes/uncordon", "nodes/prune", "usage/history"} {
 		d.call(route, node)
 	}
 	d.call("nodes/pruneMany", object{"nodes": []any{"n1"}, "reason": "full disks"})
@@ -179,7 +179,7 @@ func TestOpenAPIMatchesRealRequestsAndResponses(t *testing.T) {
 	d.call("operators/add", object{"name": "bob", "grants": []any{object{"role": "reader"}}, "days": 1.0})
 	d.call("operators/grant", object{"name": "bob", "role": "viewer"})
 	d.call("groups/grant", object{"group": "staff", "role": "viewer"})
-	d.call("state/plan", object{"document": d.call("state/export", object{})["document"]})
+	d.call("state/plan", object{"document": d.call("state/exportAll", object{})["document"]})
 	d.sweep() // now the lists have entries
 
 	for route, request := range map[string]object{

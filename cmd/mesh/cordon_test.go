@@ -91,7 +91,7 @@ func TestDrainRejectsStalePlan(t *testing.T) {
 	m.Hold(builtResult("web", "1", nil), builtResult("api", "1", nil))
 	m.Join("n1")
 	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
-	shown, err := api.NodeDrainPlan.Do(t.Context(), m.Mesh, api.NodeRef{Node: "n1"})
+	shown, err := api.NodeDrainPreview.Do(t.Context(), m.Mesh, api.NodeDrainIn{Node: "n1"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -154,16 +154,12 @@ func TestManagedListsNeedThePermissionsOfTheirCommands(t *testing.T) {
 
 func TestPruneRemovesOnlyManagedEntries(t *testing.T) {
 	m := newMeshWithShop(t)
-	released := string(reconciletest.Do(m.Mesh, api.StateExport, api.None{}).Document)
 	fields := managedFields(t)
 	if _, err := m.applyWithValues("", documentOf(fields...), sealedEnv); err != nil {
 		t.Fatal(err)
 	}
-	if now := string(reconciletest.Do(m.Mesh, api.StateExport, api.None{}).Document); now != released {
-		t.Errorf("the export for earlier CLIs = %s, want %s", now, released)
-	}
 	full := m.mustRun("role put manual mesh:nodes:read", "config set shop MANUAL=1", "export").stdout
-	m.applyDocument(released, "--prune").wantExit(exitDone).wantStdout("the mesh matches")
+	m.applyDocument(`{"schema": 1}`, "--prune").wantExit(exitDone).wantStdout("the mesh matches")
 	for i := range fields[:len(fields)-1] {
 		fields[i].entry = ""
 	}

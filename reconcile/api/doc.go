@@ -54,7 +54,7 @@ func HasCode(err error, code string) bool {
 	return ok && problem.Code == code
 }
 
-// NoNode returns the error for an unknown node. Older CLIs match its message.
+// NoNode returns the error for an unknown node.
 func NoNode(name string) *Error {
 	return &Error{Code: CodeNotFound, Message: "node " + name + " not found", Remedy: "mesh node ls", Reason: ReasonUnknownNode, Subject: name}
 }

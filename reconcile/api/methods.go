@@ -85,8 +85,6 @@ var (
 	NodeCordon = Call[NodeCordonIn, None]{"nodes", "cordon", "mesh:nodes:cordon", Mutation}
 	// NodeUncordon allows new assignments to a node again.
 	NodeUncordon = Call[NodeRef, NodeUncordonOut]{"nodes", "uncordon", "mesh:nodes:cordon", Mutation}
-	// NodeDrainPlan returns what draining a node would move, without changing anything.
-	NodeDrainPlan = Call[NodeRef, DrainPlan]{"nodes", "drainPlan", "mesh:nodes:read", Query}
 	// NodeDrain cordons a node and moves its modules away.
 	NodeDrain = Call[NodeDrainIn, DrainPlan]{"nodes", "drain", "mesh:nodes:cordon", Mutation}
 	// NodeForget removes a node from the mesh.
@@ -198,9 +196,6 @@ var (
 	TenantList = Call[None, TenantListOut]{"tenants", "list", "mesh:tenants:read", Query}
 	// TenantSuspend suspends or resumes the roles that are limited to a tenant.
 	TenantSuspend = Call[TenantSuspendIn, Tenant]{"tenants", "suspend", "mesh:tenants:write", Mutation}
-	// TenantDelete permanently removes a tenant's data from every extension, and stops its modules. Only [TenantRemove] deletes
-	// their volumes and databases.
-	TenantDelete = Call[TenantRef, Tenant]{"tenants", "delete", "mesh:tenants:write", Mutation}
 
 	// BatchList lists the latest batches of host commands.
 	BatchList = Call[None, BatchListOut]{"commandBatches", "list", "mesh:batches:read", Query}
@@ -286,8 +281,6 @@ var (
 	StateExportAll = Call[None, StateExportOut]{"state", "exportAll", "mesh:state:read", Query}
 	// StateDifferences compares the mesh with the watched mesh.json. It returns only changes, and does not check that they can be applied.
 	StateDifferences = Call[None, StateOut]{"state", "differences", "mesh:state:read", Query}
-	// StateExport is like [StateExportAll], but omits the fields that earlier CLIs cannot parse.
-	StateExport = Call[None, StateExportOut]{"state", "export", "mesh:state:read", Query}
 	// StatePlan returns what applying a mesh.json would change.
 	StatePlan = Call[StateIn, StateOut]{"state", "plan", "mesh:state:read", Mutation}
 	// StateApply applies a mesh.json, if its plan is still the reviewed one.

@@ -232,7 +232,6 @@ type OperationWatchIn struct {
 }
 
 // OperationConfirmIn accepts a plan.
-// It has no field of a map type, because released programs may compare it.
 type OperationConfirmIn struct {
 	ID   int64  `json:"id"`   // ID of the operation
 	Hash string `json:"hash"` // the [ReleasePlan.Hash] that was reviewed, or the hash that [CommitDeploy] names

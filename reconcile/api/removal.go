@@ -1,16 +1,13 @@
 package api
 
-// ModuleRemove describes the removal of a module, or starts or joins it like [OperationRemove]. Repeat it until the response
-// waits for nothing.
+// ModuleRemove describes the removal of a module, or the one in progress. [OperationRemove] starts it.
 var ModuleRemove = Call[ModuleRemoveIn, ModuleRemoval]{"modules", "remove", "mesh:modules:remove", Mutation}
 
 // ModuleRemoveIn selects a module to remove.
 type ModuleRemoveIn struct {
 	Module     string `json:"module"`
 	DeleteData bool   `json:"deleteData,omitempty"` // also delete its volumes and databases
-	DryRun     bool   `json:"dryRun,omitempty"`     // only describe the removal
-	// Continued marks a repeated request. It reports on the removal that the first one started.
-	Continued bool `json:"continued,omitempty"`
+	DryRun     bool   `json:"dryRun,omitempty"`     // must be true
 	// NoBackup skips the restore point, so the deletion cannot be undone.
 	NoBackup bool `json:"noBackup,omitzero"`
 }

@@ -25,11 +25,6 @@ const (
 	TenantDeleted   = "deleted"
 )
 
-// TenantRef names a tenant.
-type TenantRef struct {
-	Name string `json:"name"` // name of the tenant
-}
-
 // TenantSuspendIn suspends or resumes a tenant. Grants scoped to a suspended tenant have no effect.
 type TenantSuspendIn struct {
 	Name      string `json:"name"`             // name of the tenant

@@ -18,8 +18,7 @@ var (
 	// VolumeRename asks hosts to give a volume another name. The old name keeps working.
 	VolumeRename = Call[VolumeRenameIn, CommandsOut]{"volumes", "rename", "mesh:volumes:write", Mutation}
 
-	// NodeDrainPreview previews a drain like [NodeDrainPlan], but also takes the options in [NodeDrainIn]
-	// into account.
+	// NodeDrainPreview returns what draining a node would move, without changing anything.
 	NodeDrainPreview = Call[NodeDrainIn, DrainPlan]{"nodes", "drainPreview", "mesh:nodes:read", Query}
 	// NodeAbandon removes a node like [NodeForget], and also lets its stateful modules start on other nodes
 	// without their data.

@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/placement"
+	"github.com/mesh-control/mesh/reconcile/tenancy"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -47,11 +48,11 @@ func TestReplicasMoveOffUnreachableAndDrainedNodes(t *testing.T) {
 	expectEqual(t, "on the spare node", slices.Contains(m.assignedNodes("web"), spare), true)
 
 	other := m.assignedNodes("web")[0]
-	plan := mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: other})
+	plan := mustCall(m, api.NodeDrainPreview, api.NodeDrainIn{Node: other})
 	expectEqual(t, "drain plan while a node is unreachable", plan.Modules[0].Waits,
 		"no node fits (3 nodes): 1 × cordoned: silent, 1 × excluded: already has the module, 1 × excluded: the module is leaving this node")
 	m.sendReports(lost)
-	plan = mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: other})
+	plan = mustCall(m, api.NodeDrainPreview, api.NodeDrainIn{Node: other})
 	expectEqual(t, "planned destination", plan.Modules[0].To, lost)
 	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: other, Modules: []string{"web"}})
 	m.Settle()
@@ -115,7 +116,7 @@ func TestDrainMovesDependencies(t *testing.T) {
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web"})
 	original := m.assignedNodes("web")
 	expectEqual(t, "node of the dependency", m.assignedNodes("db"), original)
-	done := mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: original[0], Modules: mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: original[0]}).Off()})
+	done := mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: original[0], Modules: mustCall(m, api.NodeDrainPreview, api.NodeDrainIn{Node: original[0]}).Off()})
 	expectEqual(t, "node of the dependency after the drain", m.assignedNodes("db"), m.assignedNodes("web"))
 	if nodes := m.assignedNodes("web"); len(nodes) != 1 || nodes[0] == original[0] {
 		t.Errorf("nodes after the drain = %v, want the other node; drain result: %+v", nodes, done)
@@ -161,7 +162,7 @@ func TestMovedReplicaKeepsSettingsAndPin(t *testing.T) {
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(1), Settings: map[string]string{"text": "a"}})
 	original := m.assignedNodes("web")[0]
 	mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "web", Node: original, At: old, Settings: map[string]string{"text": "b"}})
-	plan := mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: original})
+	plan := mustCall(m, api.NodeDrainPreview, api.NodeDrainIn{Node: original})
 	done := mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: original, Modules: plan.Off()})
 	expectEqual(t, "destination compared with the plan", done.Modules[0].To, plan.Modules[0].To)
 	expectEqual(t, "nodes right after the drain", m.assignedNodes("web"), []string{done.Modules[0].To})
@@ -258,7 +259,12 @@ func TestTenantDeletionEndsReservations(t *testing.T) {
 	}
 	in.Wanted.Resources.CPU = 100_000
 	expectEqual(t, "state of an oversized reservation", m.reserve(in).State, api.ReservationPending)
-	mustCall(m, api.TenantDelete, api.TenantRef{Name: "acme"})
+	err := m.Context().Transact(t.Context(), func(tx pgx.Tx) error {
+		return tenancy.Delete(t.Context(), &extension.MethodContext{Context: m.Context(), Tx: tx}, "acme")
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	m.Advance(10 * time.Minute)
 	expectEqual(t, "remaining reservations and allocations",
 		m.queryInt(`SELECT count(*) FROM mesh.reservations WHERE ended_at IS NULL`)+m.queryInt(`SELECT count(*) FROM mesh.allocations`), 0)

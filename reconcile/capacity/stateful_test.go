@@ -39,7 +39,7 @@ func TestStatefulModuleMovesOnlyWithTheFlag(t *testing.T) {
 	}
 	m.addNode("n2", 0, nil)
 
-	expectEqual(t, "drained without the flag", mustCall(m, api.NodeDrainPlan, api.NodeRef{Node: "n1"}).Off(), []string{"cache", "reader"})
+	expectEqual(t, "drained without the flag", mustCall(m, api.NodeDrainPreview, api.NodeDrainIn{Node: "n1"}).Off(), []string{"cache", "reader"})
 	expectAPIError(m, api.NodeDrain, api.NodeDrainIn{Node: "n1", Modules: modules}, api.CodeConflict)
 	expectAPIError(m, api.NodeForget, api.NodeRef{Node: "n1"}, api.CodeConflict, "is stateful")
 	move := api.PlaceIn{Module: "volume", Wanted: &api.Wanted{Exclude: []string{"n1"}}}

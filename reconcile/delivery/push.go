@@ -66,7 +66,7 @@ func (d *Delivery) planPush(ctx context.Context, c *extension.MethodContext, in 
 		}
 	}
 	if len(out.Uncomposed) > 0 && (!in.Behind || !slices.ContainsFunc(out.Nodes, func(n api.NodePlan) bool { return n.Behind })) {
-		return out, out.UncomposedError() // an older client would report that nothing is behind
+		return out, out.UncomposedError() // a client would otherwise report that nothing is behind
 	}
 	if err := secrets.WarnAboutOtherNodes(ctx, c.Store, out.Nodes); err != nil {
 		return out, err

@@ -35,7 +35,7 @@ func decodeBody(body []byte, into any) error {
 	}
 	invalid := &api.Error{
 		Code:    api.CodeInvalidInput,
-		Message: fmt.Sprintf("%s: %s", where, describeDecodeError(err)), // older CLIs match the start
+		Message: fmt.Sprintf("%s: %s", where, describeDecodeError(err)),
 		Remedy:  "check the method's schema in /api/openapi.json",
 	}
 	if errors.Is(err, json.ErrUnknownName) {

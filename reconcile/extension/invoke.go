@@ -40,7 +40,7 @@ func (h *Host) InvokeOnce(ctx context.Context, caller Caller, path, key string, 
 func (h *Host) invoke(ctx context.Context, caller Caller, within parent.Operation, path, key string, body []byte) (any, error) {
 	m, ok := h.methods[path]
 	if !ok {
-		return nil, &api.Error{ // older CLIs match this message
+		return nil, &api.Error{
 			Code: api.CodeNotFound, Message: "unknown method " + path, Remedy: "see /api/openapi.json", Reason: api.ReasonUnknownMethod, Subject: path,
 		}
 	}

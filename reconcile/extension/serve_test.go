@@ -202,7 +202,6 @@ func TestRequestBodiesAreDecodedStrictly(t *testing.T) {
 	}
 }
 
-// Older CLIs read the code and the message, and current ones the reason and the subject.
 func TestUnknownMethodAndFieldHaveReasons(t *testing.T) {
 	t.Parallel()
 	h, pool := startHost(t, widgetsExtension(nil))

@@ -154,9 +154,6 @@ func (i *Inventory) apiMethods() []extension.Method {
 		extension.Handle(api.NodeUncordon, meshWide, func(ctx context.Context, c *mc, in api.NodeRef) (api.NodeUncordonOut, error) {
 			return uncordonNode(ctx, c.Context, c.Tx, in.Node)
 		}),
-		extension.Handle(api.NodeDrainPlan, nodeScoped, func(ctx context.Context, c *mc, in api.NodeRef) (api.DrainPlan, error) {
-			return planDrain(ctx, c.Context, c.Tx, in.Node, false)
-		}),
 		extension.Handle(api.NodeDrainPreview, extension.Options{Resources: extension.On("node", func(in api.NodeDrainIn) string { return in.Node })},
 			func(ctx context.Context, c *mc, in api.NodeDrainIn) (api.DrainPlan, error) {
 				return planDrain(ctx, c.Context, c.Tx, in.Node, in.RelocateStateful)

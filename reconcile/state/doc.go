@@ -20,8 +20,6 @@
 //     reservations without replicas are temporary and left out.
 //   - Overrides are compared by their effect on each replica, because several documents can describe the same
 //     replicas.
-//   - Released CLIs parse strictly, so their export method omits the managed lists, and the empty lists that the first
-//     release lacks.
 //   - The managed lists, such as config and roles, are written by calling their own API methods within the apply's
 //     transaction. Their permissions, checks and audit records are therefore those of the commands.
 //   - Each apply records what its file stated. That shows which entries a command has changed since, and ties a secret value to its

@@ -92,8 +92,7 @@ func readCurrentMeshConfig(ctx context.Context, c *extension.Context, tx pgx.Tx)
 	return current, err
 }
 
-// toMeshDocument returns the operator-managed part of the snapshot as a mesh.json. Lists that older
-// versions of Mesh cannot parse are omitted if they are empty.
+// toMeshDocument returns the operator-managed part of the snapshot as a mesh.json.
 func (s snapshot) toMeshDocument() schema.Mesh {
 	s = s.withoutTransient(schema.Mesh{}).withoutInstalled(schema.Mesh{}, controlPlaneModules)
 	m := schema.Mesh{

@@ -25,22 +25,11 @@ func Extension() extension.Extension {
 		Name:       "state",
 		Requires:   []string{"inventory", "builds", "capacity", "secrets", "iam", "events", "data-backups"},
 		Migrations: extension.Migrations(migrations, "state"),
-		Catalog:    extension.Catalog{Actions: []string{api.StateExport.Action, api.StateApply.Action}},
+		Catalog:    extension.Catalog{Actions: []string{api.StateExportAll.Action, api.StateApply.Action}},
 		SelfCheck:  checkWatchedMeshJSON,
 		Parts:      []extension.Part{port{}.part()},
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
-				extension.Handle(api.StateExport, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.StateExportOut, error) {
-					current, err := readCurrentMeshConfig(ctx, c.Context, c.Tx)
-					if err != nil {
-						return api.StateExportOut{}, err
-					}
-					for i := range current.domains {
-						current.domains[i].Redirect = "" // earlier CLIs cannot parse it
-					}
-					text, err := current.toMeshDocument().Text()
-					return api.StateExportOut{Document: text}, err
-				}),
 				extension.Handle(api.StateExportAll, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.StateExportOut, error) {
 					v, err := readView(ctx, c)
 					if err != nil {

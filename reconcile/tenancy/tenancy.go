@@ -66,10 +66,6 @@ func ExtensionWith(describe func(context.Context, pgx.Tx, *api.Tenant) error) ex
 					Resources: extension.On("tenant", func(in api.TenantSuspendIn) string { return in.Name }),
 					Validate:  extension.Valid(func(in api.TenantSuspendIn) error { return CheckName(in.Name) }),
 				}, suspendOrResumeTenant),
-				extension.Handle(api.TenantDelete, extension.Options{
-					Resources: extension.On("tenant", func(in api.TenantRef) string { return in.Name }),
-					Validate:  extension.Valid(func(in api.TenantRef) error { return CheckName(in.Name) }),
-				}, deleteTenant),
 			}
 		},
 		Reconcilers: []extension.Reconciler{{
@@ -86,7 +82,7 @@ func ExtensionWith(describe func(context.Context, pgx.Tx, *api.Tenant) error) ex
 			}
 			return rows, nil
 		},
-		Catalog: extension.Catalog{Actions: []string{api.TenantList.Action, api.TenantDelete.Action}},
+		Catalog: extension.Catalog{Actions: []string{api.TenantList.Action, api.TenantRemove.Action}},
 	}
 }
 
@@ -181,28 +177,19 @@ func publishTenantEvent(ctx context.Context, c *extension.MethodContext, event, 
 
 // Delete deletes a tenant in c.Tx. For one that is already deleted, it runs the extensions' hooks again.
 func Delete(ctx context.Context, c *extension.MethodContext, name string) error {
-	if _, err := deleteTenant(ctx, c, api.TenantRef{Name: name}); err != nil {
+	existing, err := readTenants(ctx, c.Tx, name)
+	if err != nil {
 		return err
+	}
+	if len(existing) == 0 || existing[0].State != api.TenantDeleted {
+		if _, err := setTenantState(ctx, c, name, api.TenantDeleted, ""); err != nil {
+			return err
+		}
 	}
 	if _, err := c.Tx.Exec(ctx, `UPDATE mesh.mesh_tenant_states SET teardown_done_at = NULL WHERE tenant = $1`, name); err != nil {
 		return fmt.Errorf("resume the deletion of tenant %s: %w", name, err)
 	}
 	return c.Work.Enqueue(ctx, c.Tx, reconcilerName, tenantKeyPrefix+name, time.Time{})
-}
-
-func deleteTenant(ctx context.Context, c *extension.MethodContext, in api.TenantRef) (api.Tenant, error) {
-	existing, err := readTenants(ctx, c.Tx, in.Name)
-	if err != nil {
-		return api.Tenant{}, err
-	}
-	if len(existing) > 0 && existing[0].State == api.TenantDeleted {
-		return existing[0], nil
-	}
-	out, err := setTenantState(ctx, c, in.Name, api.TenantDeleted, "")
-	if err != nil {
-		return out, err
-	}
-	return out, c.Work.Enqueue(ctx, c.Tx, reconcilerName, tenantKeyPrefix+in.Name, time.Time{})
 }
 
 // tearDownTenant calls every extension's TenantDeleted hook for the tenant named in key. It repeats every

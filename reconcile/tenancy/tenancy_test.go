@@ -48,9 +48,11 @@ func newSimulation(t *testing.T, extensions ...extension.Extension) *simulator.S
 
 func deleteTenant(t *testing.T, s *simulator.Simulation, tenant string) {
 	t.Helper()
-	out, err := api.TenantDelete.Do(t.Context(), s, api.TenantRef{Name: tenant})
-	if err != nil || out.State != api.TenantDeleted {
-		t.Fatalf("TenantDelete = %+v, %v; want state deleted", out, err)
+	err := s.Context().Transact(t.Context(), func(tx pgx.Tx) error {
+		return tenancy.Delete(t.Context(), &extension.MethodContext{Context: s.Context(), Tx: tx}, tenant)
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

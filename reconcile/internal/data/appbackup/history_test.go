@@ -227,7 +227,7 @@ var operations = map[string]func(*session, history.Action) error{
 	"add a domain": (*session).addDomain,
 	"remove":       (*session).remove,
 	"drain and uncordon": func(h *session, a history.Action) error {
-		modules := do(h.mesh, api.NodeDrainPlan, api.NodeRef{Node: a.Node}).Off()
+		modules := do(h.mesh, api.NodeDrainPreview, api.NodeDrainIn{Node: a.Node}).Off()
 		if err := try(h, api.NodeDrain, api.NodeDrainIn{Node: a.Node, Modules: modules}); err != nil {
 			return err
 		}

@@ -229,20 +229,11 @@ func TestRemovalPlansAVolumeThatIsNotReportedYet(t *testing.T) {
 	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
 }
 
-func TestLongPolledRemovalReportsItsResult(t *testing.T) {
-	for name, continues := range map[string]bool{"marked as continued": true, "only repeated": false} {
-		t.Run(name, func(t *testing.T) {
-			m := newRemovableMesh(t)
-			for _, deleteData := range []bool{false, true} {
-				in := api.ModuleRemoveIn{Module: "shop", DeleteData: deleteData}
-				m.until("the response waits for nothing", func() bool {
-					state := do(m, api.ModuleRemove, in)
-					in.Continued = continues
-					return state.WaitingFor == ""
-				})
-			}
-			m.wantShopData()
-		})
+func TestRemovalPreviewRefusesToRemove(t *testing.T) {
+	m := newRemovableMesh(t)
+	wantError(m, api.ModuleRemove, api.ModuleRemoveIn{Module: "shop", DeleteData: true}, "dryRun must be true")
+	if active := do(m, api.OperationList, api.OperationListIn{Module: "shop", Active: true}).Operations; len(active) != 0 {
+		t.Errorf("operations = %+v, want none", active)
 	}
 }
 

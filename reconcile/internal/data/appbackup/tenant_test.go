@@ -7,8 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
+	"github.com/mesh-control/mesh/reconcile/tenancy"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -107,7 +111,14 @@ func TestTenantDeletionKeepsAnotherTenantsReplicaAndDatabase(t *testing.T) {
 func TestLongTenantDeletionKeepsDataUnlessAsked(t *testing.T) {
 	for name, remove := range map[string]func(*mesh){
 		"without the flag": func(m *mesh) { do(m, api.TenantRemove, api.TenantRemoveIn{Name: "acme"}) },
-		"by an old client": func(m *mesh) { do(m, api.TenantDelete, api.TenantRef{Name: "acme"}) },
+		"without a stored plan": func(m *mesh) {
+			err := m.Context().Transact(m.t.Context(), func(tx pgx.Tx) error {
+				return tenancy.Delete(m.t.Context(), &extension.MethodContext{Context: m.Context(), Tx: tx}, "acme")
+			})
+			if err != nil {
+				m.t.Fatal(err)
+			}
+		},
 		"the mesh is restored": func(m *mesh) {
 			do(m, api.TenantRemove, deleteAcme)
 			m.backUpMesh()()

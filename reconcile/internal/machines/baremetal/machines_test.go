@@ -22,6 +22,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/tenancy"
 )
 
 var r1, inspectR1 = api.MachineRef{Name: "r1"}, api.MachineInspectIn{Name: "r1"}
@@ -274,7 +275,9 @@ func TestAnotherTenantGetsAMachineOnlyAfterAllDisksAreErased(t *testing.T) {
 	do(m, api.MachineInstall, installation("r1", "A"))
 	m.runTo("r1", api.MachineStepJoin)
 	do(m, api.MachineInstall, installation("r2", "A"))
-	do(m, api.TenantDelete, api.TenantRef{Name: "red"})
+	m.check(m.Context().Transact(t.Context(), func(tx pgx.Tx) error {
+		return tenancy.Delete(t.Context(), &extension.MethodContext{Context: m.Context(), Tx: tx}, "red")
+	}))
 	if m.wantErases(1); m.show("r1").State != api.MachineRetired || m.show("r2").State != api.MachineRetired {
 		t.Fatalf("states = %s and %s, want retired", m.show("r1").State, m.show("r2").State)
 	}

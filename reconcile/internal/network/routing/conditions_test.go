@@ -185,7 +185,7 @@ func TestLongSignInModuleIsAskedAndCannotVanish(t *testing.T) {
 	m.deploy(m.buildPreview("preview-a"), "n2")
 	m.awaitResponse("shop-preview-a.localhost", "403")
 
-	_, err := api.ModuleRemove.Do(t.Context(), m, api.ModuleRemoveIn{Module: "login"})
+	_, err := api.OperationRemove.Do(t.Context(), m, api.RemoveIn{Module: "login"})
 	wantError(t, err, "login checks the visitors of shop")
 	m.build("login", loginHost, "/moved")
 	plan := reconciletest.Do(m.Mesh, api.ReleasePreview, api.ReleaseIn{Module: "login"})
@@ -203,7 +203,7 @@ func TestLongSignInModuleIsAskedAndCannotVanish(t *testing.T) {
 	reconciletest.Do(m.Mesh, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n1"})
 	m.release(api.ReleaseIn{Kind: api.ReleaseScale})
 	reconciletest.Do(m.Mesh, api.RouteRemoveConditions, api.RouteConditionsRef{RouteSelector: shopRoutes, Auth: true})
-	_, err = api.ModuleRemove.Do(t.Context(), m, api.ModuleRemoveIn{Module: "login"})
+	_, err = api.OperationRemove.Do(t.Context(), m, api.RemoveIn{Module: "login"})
 	if refusal, refused := errors.AsType[*api.Error](err); !refused || !strings.Contains(refusal.Remedy, "unprotect shop-preview-a --auth") {
 		t.Fatalf("error while a preview has inherited the sign-in = %+v, want the command that opens it", err)
 	}

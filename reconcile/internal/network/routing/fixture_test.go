@@ -98,9 +98,14 @@ UPDATE catalogue.sources SET repository_id = (SELECT id FROM catalogue.repositor
 
 // remove does what mesh rm does, and then prunes.
 func (m *mesh) remove(module string) {
+	op := reconciletest.Do(m.Mesh, api.OperationRemove, api.RemoveIn{Module: module})
 	m.await("the module is removed", func() bool {
-		return reconciletest.Do(m.Mesh, api.ModuleRemove, api.ModuleRemoveIn{Module: module}).WaitingFor == ""
+		op = reconciletest.Do(m.Mesh, api.OperationWatch, api.OperationWatchIn{ID: op.ID, After: op.Revision})
+		return op.Done()
 	})
+	if op.Error != nil {
+		m.T.Fatal(op.Error)
+	}
 	m.await("its routes are gone", func() bool {
 		return !slices.ContainsFunc(reconciletest.Do(m.Mesh, api.RouteList, api.None{}).Routes, func(r api.Route) bool { return r.Module == module })
 	})

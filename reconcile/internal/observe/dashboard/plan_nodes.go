@@ -81,7 +81,7 @@ func (r *request) planOfNode(name string) (api.NodePlan, error) {
 
 func planDrain(r *request) (*plan, error) {
 	node := r.backToNode()
-	preview, err := call(r, api.NodeDrainPlan, api.NodeRef{Node: node.Label})
+	preview, err := call(r, api.NodeDrainPreview, api.NodeDrainIn{Node: node.Label})
 	if err != nil {
 		return nil, err
 	}

@@ -299,7 +299,7 @@ VALUES ('other', 'ended', 'other', 'default', 'app-0003', true, '{}', '{}', 0, '
 	if outcome, err := monitoring.DeleteTenantHistory(ctx, m.Host.Context(), "acme"); err != nil || outcome != extension.SyncAgain {
 		t.Errorf("outcome before the reservations have ended = %q, %v; want %q", outcome, err, extension.SyncAgain)
 	}
-	reconciletest.Do(m.Mesh, api.TenantDelete, api.TenantRef{Name: "acme"})
+	reconciletest.Do(m.Mesh, api.TenantRemove, api.TenantRemoveIn{Name: "acme"})
 	m.StartReconcilers()
 	reconciletest.Until(t, "the tenant's teardown", func() (done bool) {
 		check(t, m.Pool.QueryRow(ctx, `SELECT teardown_done_at IS NOT NULL FROM mesh.mesh_tenant_states`).Scan(&done))

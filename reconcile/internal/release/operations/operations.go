@@ -88,7 +88,7 @@ func (s *service) apiMethods(ext *extension.Context) []extension.Method {
 		extension.Handle(api.OperationRemove, extension.Options{Resources: extension.On("module", func(in api.RemoveIn) string { return in.Module })}, s.startRemoval),
 		extension.Handle(api.ModuleRemove, extension.Options{
 			LongPoll: true, Resources: extension.On("module", func(in api.ModuleRemoveIn) string { return in.Module }),
-		}, s.removeModule),
+		}, s.describeRemoval),
 		extension.Handle(api.OperationDrain, extension.Options{}, s.startDrain), // a drain can affect any module
 		extension.Handle(api.OperationRestart, extension.Options{Resources: extension.On("module", func(in api.Target) string { return in.Module })}, s.startRestart),
 	}

@@ -26,7 +26,6 @@ type removalTask struct {
 	Deleting bool          `json:"deleting,omitempty"` // a node may have deleted data, also for an earlier removal
 	Deleted  int           `json:"deleted,omitempty"`  // the number of the plan's deletions that are done
 	Current  deletion      `json:"current,omitzero"`   // the progress of the next one
-	Polled   bool          `json:"polled,omitempty"`   // a client of [api.ModuleRemove] has yet to get the result
 
 	CancelledBuild string        `json:"cancelledBuild,omitempty"`
 	Point          *removalPoint `json:"point,omitempty"`

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -16,33 +15,30 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
+// startRemoval starts a removal, or joins the same one if it is in progress.
 func (s *service) startRemoval(ctx context.Context, c *extension.MethodContext, in api.RemoveIn) (api.Operation, error) {
-	op, err := s.startOrJoinRemoval(ctx, c, in, false)
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
+		return api.Operation{}, err
+	}
+	last, err := lastRemoval(ctx, c.Tx, in)
+	if err != nil {
+		return api.Operation{}, err
+	}
+	if last != nil && !last.Done() {
+		return last.Operation, nil
+	}
+	plan, unfinished, err := s.planRemoval(ctx, c.Tx, in)
+	if err != nil {
+		return api.Operation{}, err
+	}
+	if err := checkConfirmed(in.Module, plan.Describe().Removed, in.Confirmed); err != nil {
+		return api.Operation{}, err
+	}
+	op, err := s.storeRemoval(ctx, c, &removalTask{Plan: plan}, unfinished)
 	if err != nil {
 		return api.Operation{}, err
 	}
 	return op.Operation, nil
-}
-
-func (s *service) startOrJoinRemoval(ctx context.Context, c *extension.MethodContext, in api.RemoveIn, polled bool) (*operation, error) {
-	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
-		return nil, err
-	}
-	last, err := lastRemoval(ctx, c.Tx, in)
-	if err != nil {
-		return nil, err
-	}
-	if last != nil && !last.Done() {
-		return last, nil
-	}
-	plan, unfinished, err := s.planRemoval(ctx, c.Tx, in)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkConfirmed(in.Module, plan.Describe().Removed, in.Confirmed); err != nil {
-		return nil, err
-	}
-	return s.storeRemoval(ctx, c, &removalTask{Plan: plan, Polled: polled}, unfinished)
 }
 
 // checkConfirmed refuses to remove more than the operator has seen. A nil list confirms anything.
@@ -127,68 +123,34 @@ func lastRemoval(ctx context.Context, q extension.Queryer, in api.RemoveIn) (*op
 	return nil, nil
 }
 
-// removeModule serves dry runs, and clients that poll instead of watching an operation.
-func (s *service) removeModule(ctx context.Context, c *extension.MethodContext, in api.ModuleRemoveIn) (out api.ModuleRemoval, err error) {
+// describeRemoval refuses a request that is no dry run, because its sender would take the description for a finished removal.
+func (s *service) describeRemoval(ctx context.Context, c *extension.MethodContext, in api.ModuleRemoveIn) (out api.ModuleRemoval, err error) {
+	if !in.DryRun {
+		return out, &api.Error{
+			Code: api.CodeInvalidInput, Message: "modules/remove only describes a removal, so dryRun must be true; nothing was removed",
+			Remedy: "call operations/remove, or run mesh rm " + in.Module,
+		}
+	}
 	request := api.RemoveIn{Module: in.Module, DeleteData: in.DeleteData, NoBackup: in.NoBackup}
-	var op *operation
-	err = c.Transact(ctx, func(tx pgx.Tx) (err error) {
-		if op, err = lastRemoval(ctx, tx, request); err != nil {
+	err = c.Transact(ctx, func(tx pgx.Tx) error {
+		last, err := lastRemoval(ctx, tx, request)
+		if err != nil {
 			return err
 		}
-		switch {
-		case op != nil && !op.Done():
-		case in.DryRun:
-			plan, _, err := s.planRemoval(ctx, tx, request)
-			if err != nil {
-				return err
+		if last != nil && !last.Done() {
+			if last.Error != nil {
+				return last.Error
 			}
-			op, out = nil, plan.Describe()
-		default:
-			op, err = s.pollRemoval(ctx, &extension.MethodContext{Context: c.Context, Caller: c.Caller, Tx: tx}, request, op, in.Continued)
+			out = *last.Removal
+			out.WaitingFor = cmp.Or(last.Message, last.Name()+" has not finished")
+			return nil
 		}
-		return err
+		plan, _, err := s.planRemoval(ctx, tx, request)
+		if err != nil {
+			return err
+		}
+		out = plan.Describe()
+		return nil
 	})
-	switch {
-	case err != nil:
-		return out, err
-	case op == nil:
-		return out, nil
-	case op.Error != nil:
-		return out, op.Error
-	}
-	if out = *op.Removal; !op.Done() {
-		out.WaitingFor = cmp.Or(op.Message, op.Name()+" has not finished")
-	}
-	return out, nil
-}
-
-// pollWindow is how long the result of a removal waits for a client that polls without [api.ModuleRemoveIn.Continued].
-const pollWindow = time.Minute
-
-// pollRemoval returns the finished removal last if the request asks for its result, and otherwise starts one.
-func (s *service) pollRemoval(ctx context.Context, c *extension.MethodContext, in api.RemoveIn, last *operation, continued bool) (*operation, error) {
-	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
-		return nil, err
-	}
-	assignments, err := inventory.AssignmentsTo(ctx, c.Tx, in.Module)
-	if err != nil {
-		return nil, err
-	}
-	if last != nil {
-		t := last.task.(*removalTask)
-		deployedSince := last.Error == nil && len(assignments) > 0
-		if awaited := t.Polled && !deployedSince && c.Clock.Now().Sub(last.Finished) < pollWindow; awaited {
-			t.Polled = false
-			return last, s.save(ctx, c.Tx, last)
-		}
-		if continued {
-			return last, nil
-		}
-	}
-	if continued && len(assignments) > 0 { // an older controller answered the first request
-		return nil, &api.Error{
-			Code: api.CodeConflict, Message: in.Module + " was deployed or assigned again, so its removal has stopped", Remedy: "to remove it anyway, repeat the command",
-		}
-	}
-	return s.startOrJoinRemoval(ctx, c, in, true)
+	return out, err
 }

@@ -171,7 +171,8 @@ func (s *service) startTenantDeletion(ctx context.Context, tx pgx.Tx, d *tenantD
 	return s.ext.Work.Enqueue(ctx, tx, tenantKind, d.tenant, time.Time{})
 }
 
-// awaitTenantModules is the TenantDeleted hook. After [api.TenantDelete], which has no plan, it starts a deletion that keeps the data.
+// awaitTenantModules is the TenantDeleted hook. For a tenant that an earlier release has deleted without storing a plan, it starts
+// a deletion that keeps the data.
 func (s *service) awaitTenantModules(ctx context.Context, c *extension.Context, tenant string) (string, error) {
 	d, err := readTenantDeletion(ctx, c.Store, tenant)
 	if err != nil {

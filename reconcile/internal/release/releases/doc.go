@@ -96,7 +96,7 @@
 // # Pushes
 //
 // A push is a row without a module, and one ordinary release for each changed module, called a part. link.go finds their order. The
-// response reserves a generation for each node, and watching that generation follows the push, so older clients need not know about
+// response reserves a generation for each node, and watching that generation follows the push, so clients need not know about
 // releases. A push that changes no module is sent at once.
 //
 // One transaction, a pass, advances all parts. They share one read of each node (nodeCache) and of the mesh (meshFacts), and the

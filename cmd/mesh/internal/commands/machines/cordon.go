@@ -119,16 +119,8 @@ func drainCommand(a *cli.App) *cobra.Command {
 	return command
 }
 
-func planDrain(ctx context.Context, client *apiclient.Client, in api.NodeDrainIn) (api.DrainPlan, error) {
-	if in.RelocateStateful {
-		in.Modules = []string{}
-		return api.NodeDrainPreview.Do(ctx, client, in)
-	}
-	return api.NodeDrainPlan.Do(ctx, client, api.NodeRef{Node: in.Node}) // older controllers lack NodeDrainPreview
-}
-
 func drainNode(ctx context.Context, a *cli.App, client *apiclient.Client, in api.NodeDrainIn) error {
-	plan, err := planDrain(ctx, client, in)
+	plan, err := api.NodeDrainPreview.Do(ctx, client, in)
 	if err != nil {
 		return err
 	}
