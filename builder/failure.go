@@ -13,7 +13,7 @@ import (
 
 // Reason codes of a [schema.BuildError]. Packages clone, plan and compile define more.
 const (
-	ReasonMalformedJob     = "MalformedJob"
+	ReasonMalformedJob     = schema.ReasonMalformedJob
 	ReasonOtherRecipe      = "OtherRecipe"
 	ReasonCredential       = "CredentialUnusable"
 	ReasonNoModule         = plan.ReasonNoModule

@@ -42,7 +42,7 @@ func (w *Worker) handleInspection(ctx context.Context, d bus.Delivery) error {
 	if err := json.Unmarshal(d.Body, &job); err != nil {
 		return bus.Reject(fmt.Errorf("decode an inspection job: %w", err))
 	}
-	answer := inspection.Answer{ID: job.ID}
+	answer := inspection.Answer{ID: job.ID, Protocol: schema.Protocol}
 	task, err := w.Builder.openInspection(job)
 	if err == nil {
 		answer.Result, err = sealInspectionResult(job, task, w.Builder.inspect(ctx, task, d.Attempts))

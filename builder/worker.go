@@ -95,6 +95,9 @@ func (w *Worker) runJob(ctx context.Context, d bus.Delivery) schema.Result {
 			Error: &schema.BuildError{Reason: ReasonMalformedJob, Message: err.Error(), Remedy: "upgrade the builder and controller to the same release"},
 		}
 	}
+	if job.Protocol != schema.Protocol && !job.IsUpgrade() {
+		return w.refuseOtherProtocol(*job)
+	}
 	if job.Targets != nil && job.Targets.Declined[w.Builder.Name] > 0 {
 		return w.Builder.declineAgain(*job)
 	}
@@ -106,6 +109,21 @@ func (w *Worker) runJob(ctx context.Context, d bus.Delivery) schema.Result {
 	buildCtx, stop := w.watchCancellation(ctx, job.ID)
 	defer stop()
 	return w.Builder.Build(buildCtx, *job, progress.send)
+}
+
+// refuseOtherProtocol returns the result for a job from a controller of another release. Only an older controller shows its
+// text: a newer one offers the job to another builder, or names the upgrade.
+func (w *Worker) refuseOtherProtocol(job schema.Job) schema.Result {
+	now := time.Now().UTC()
+	return schema.Result{
+		Schema: schema.Version, ID: job.ID, Outcome: schema.OutcomeFailed, Builder: w.Builder.Name, Started: now, Ended: now,
+		Repository: job.Repository, Path: job.Path, Ref: job.Ref, Module: job.Module,
+		Error: &schema.BuildError{
+			Reason:  schema.ReasonBuilderOutdated,
+			Message: "the builder on " + w.Builder.Name + " is of a newer release than the controller",
+			Remedy:  "mesh rollback builder",
+		},
+	}
 }
 
 // publishResult publishes the result and waits for the broker's confirmation.

@@ -2,6 +2,7 @@ package builder_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -81,7 +82,7 @@ func TestWorkerIgnoresReplyTo(t *testing.T) {
 	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
 	err := mesh.Controller.Publish(t.Context(), bus.Message{
 		Exchange: bus.Orders, Key: bus.KeyBuildRequest, CorrelationID: "named", ReplyTo: queue,
-		Body: []byte(`{"schema": 1, "id": "named", "repository": "http://127.0.0.1:1/none.git", "path": ""}`),
+		Body: []byte(`{"schema": 1, "protocol": 1, "id": "named", "repository": "http://127.0.0.1:1/none.git", "path": ""}`),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -223,6 +224,36 @@ func TestWorkerRefusesMalformedJobs(t *testing.T) {
 		}
 	}
 	mesh.Settled()
+}
+
+func TestWorkerTakesOnlyAnUpgradeFromAnotherProtocol(t *testing.T) {
+	mesh := buildertest.New(t)
+	r := newTestRig(t, "one", registrytest.Start(t))
+	startWorker(t, r, mesh.Dial(mesh.BuilderURL("one")))
+	repo := testenv.Git(t)
+	repo.Write("README", "no module")
+	repo.Commit("no module")
+	for _, test := range []struct {
+		name, module string
+		protocol     int
+		want         string
+	}{
+		{"older", "shop", 0, schema.ReasonBuilderOutdated},
+		{"newer", "shop", schema.Protocol + 1, schema.ReasonBuilderOutdated},
+		{"same", "shop", schema.Protocol, builder.ReasonNoModule},
+		{"upgrade", "controller", 0, builder.ReasonNoModule},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			body, err := json.Marshal(schema.Job{Schema: schema.Version, Protocol: test.protocol, ID: test.name, Repository: repo.URL(), Module: test.module})
+			if err != nil {
+				t.Fatal(err)
+			}
+			mesh.Send(test.name, body)
+			if got := mesh.Next(); got.Error == nil || got.Error.Reason != test.want || got.Repository != repo.URL() {
+				t.Errorf("error = %+v for %s, want %s for %s", got.Error, got.Repository, test.want, repo.URL())
+			}
+		})
+	}
 }
 
 func TestJobIsAcknowledgedOnlyAfterResultIsConfirmed(t *testing.T) {

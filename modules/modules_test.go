@@ -10,7 +10,12 @@ import (
 	"strings"
 	"testing"
 
+	"cuelang.org/go/cue"
+	"cuelang.org/go/cue/cuecontext"
+	"cuelang.org/go/encoding/jsonschema"
+
 	"github.com/mesh-control/mesh/internal/install/carried"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -132,13 +137,28 @@ func TestUpstreamImagesAreBundled(t *testing.T) {
 	}
 }
 
-// Core modules must not use newly added module.json fields. During an upgrade, the previous Mesh release
-// builds and deploys these modules, and that release would reject the fields as unknown.
-func TestCoreModulesUseNoNewFields(t *testing.T) {
+// During an upgrade, the previous release builds and deploys these modules, and it rejects unknown fields.
+func TestPreviousReleaseParsesShippedModules(t *testing.T) {
 	t.Parallel()
-	for name, module := range parseModules(t, ".") {
-		if fields := append(module.NewFields(), module.LaunchFields()...); len(fields) > 0 {
-			t.Errorf("%s uses %v, want no new fields", name, fields)
+	cues := cuecontext.New()
+	load := func(file string) cue.Value {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return cues.CompileBytes(text)
+	}
+	file, err := jsonschema.Extract(load(filepath.Join(testenv.ReleasedCheckout(t, testenv.Version6), "schema/jsonschema/module.schema.json")), &jsonschema.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	previous := cues.BuildFile(file)
+	if previous.Unify(cues.CompileString(`{"name": "shop", "unknown": true}`)).Validate(cue.Concrete(true)) == nil {
+		t.Fatal("the previous release's schema accepts an unknown field, so this test is ineffective")
+	}
+	for name := range parseModules(t, ".") {
+		if err := previous.Unify(load(filepath.Join(name, "module.json"))).Validate(cue.Concrete(true)); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package schema
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 )
 
@@ -13,6 +14,8 @@ type Job struct {
 	Path       string `json:"path"`
 	Ref        string `json:"ref,omitempty"` // git ref, resolved at build time; "" means the remote's HEAD
 	Module     string `json:"module,omitempty"`
+	// Protocol is the controller's [Protocol]. A builder of another one refuses the job. It is 0 if [Job.IsUpgrade].
+	Protocol int `json:"protocol,omitempty"`
 	// Credentials gives builders access to a private repository. It is keyed by builder name, with one entry
 	// for each builder that may receive the job. Each value is a [RepositoryCredential] encrypted for that
 	// builder.
@@ -48,8 +51,7 @@ type Job struct {
 	Images []UsedImage `json:"images,omitzero"`
 	// UpdateImages makes every image follow its tag, and the build fail if a tag cannot be looked up.
 	UpdateImages bool `json:"updateImages,omitempty"`
-	// Trust maps prefixes of image names to the PEM keys of which one must have signed such an image. It is not in Access,
-	// where an older builder would ignore it instead of refusing the job.
+	// Trust maps prefixes of image names to the PEM keys of which one must have signed such an image.
 	Trust map[string][]string `json:"trust,omitempty"`
 	// Candidate publishes the manifest without moving the tag through which other modules' builds find its images.
 	Candidate bool `json:"candidate,omitempty"`
@@ -57,6 +59,12 @@ type Job struct {
 	ReportBase bool `json:"reportBase,omitempty"`
 	// Promote makes the builder take the artifacts of an environment's build of the commit in Ref, and build nothing.
 	Promote *Promotion `json:"promote,omitempty"`
+}
+
+// IsUpgrade reports whether the job builds a program that an upgrade replaces. A builder of any protocol takes such a job, because
+// it could otherwise never be replaced. The previous release must therefore be able to parse it.
+func (j Job) IsUpgrade() bool {
+	return slices.Contains([]string{"catalogue", "controller", "builder", "host"}, j.Module)
 }
 
 // Promotion identifies the build of an environment whose artifacts a job takes.
@@ -219,6 +227,11 @@ const (
 	// ReasonPlatformUnavailable is the [BuildError] reason when a builder cannot run build steps for a required
 	// platform. The controller then offers the job to the other builders.
 	ReasonPlatformUnavailable = "PlatformUnavailable"
+	// ReasonMalformedJob is the [BuildError] reason when a builder cannot parse a job.
+	ReasonMalformedJob = "MalformedJob"
+	// ReasonBuilderOutdated is the [BuildError] reason when the builder's [Protocol] is not the job's. The module is not
+	// marked as failed, so `mesh build --behind` tries it again.
+	ReasonBuilderOutdated = "BuilderOutdated"
 )
 
 // BuildError explains why a build failed and how to fix it. Reason is a code such as "RepositoryUnreachable".

@@ -2,7 +2,6 @@ package schema
 
 import (
 	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -57,17 +56,6 @@ func (r Reference) ExtraDatabase() string {
 // IsDerived reports whether the reference is to an extra database, or to another form of a provision's URL.
 func (r Reference) IsDerived() bool {
 	return r.ExtraDatabase() != "" || (r.Kind == RefProvision && strings.HasSuffix(r.Field, "-url"))
-}
-
-var otherURLReference = regexp.MustCompile(`[^$]\$\{provision\.[^}]*-url\}`)
-
-func (m *Module) addDatabaseFields(names *fieldNames) {
-	for _, r := range m.Requires {
-		names.addFieldIfUsed("requires.databases", r.Databases != nil)
-		names.addFieldIfUsed("requires.keyspace-events", r.KeyspaceEvents != "")
-	}
-	text, _ := json.Marshal(m) // a parsed module can be encoded
-	names.addFieldIfUsed("references to bare-url or jdbc-url", otherURLReference.Match(text))
 }
 
 const maxExtraDatabases = 8

@@ -16,8 +16,8 @@ func TestRequirementExtensions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := module.LaunchFields(); !slices.Equal(got, []string{"requires.extensions"}) {
-		t.Errorf("fields that need a newer builder = %q, want requires.extensions", got)
+	if got := module.Requires[0].ExtensionNames(); !slices.Equal(got, []string{"uuid-ossp"}) {
+		t.Errorf("extensions = %q, want uuid-ossp", got)
 	}
 	for requirement, want := range map[string]string{
 		`{"name": "redis", "extensions": ["json"]}`:     "only the provision postgresql has extensions",

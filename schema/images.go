@@ -24,17 +24,3 @@ type ImageFacts struct {
 	Volumes   []string `json:"volumes,omitempty"`   // the paths that it declares with VOLUME
 	OnRequest bool     `json:"onRequest,omitempty"` // its outside images are updated only on request
 }
-
-// UpdateFields lists the module.json fields set in m that Mesh's third release did not have. A builder from that release
-// would reject them.
-func (m *Module) UpdateFields() []string {
-	var names fieldNames
-	for _, a := range m.Artifacts {
-		names.addFieldIfUsed("update", a.Update != "")
-	}
-	if m.Compose != nil {
-		names.addFieldIfUsed("update", m.Compose.Update != "")
-		names.addFieldIfUsed("compose.mounts", len(m.Compose.Mounts) > 0)
-	}
-	return names
-}

@@ -7,6 +7,7 @@ package schema
 	path!:       #TreePath
 	ref?:        #Text
 	module?:     #Name
+	protocol?:   #Count
 	credentials?: [#Name]: #Sealed
 	verify?:     bool
 	recipe?:     string

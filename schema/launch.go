@@ -67,8 +67,6 @@ type Proposal struct {
 	Snapshot map[string][]byte `json:"snapshot,omitempty"`
 	// Decisions holds those of Notes that the operator may have to act on.
 	Decisions []string `json:"decisions,omitempty"`
-	// App repeats [LaunchOptions.App], which an older builder ignores.
-	App string `json:"app,omitempty"`
 }
 
 // OtherNotes returns the notes that need no decision.

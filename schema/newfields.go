@@ -2,9 +2,7 @@ package schema
 
 import "slices"
 
-// Hosts and builders from Mesh's first release reject documents with unknown fields. The functions in this
-// file find uses of newer fields, so that the controller sends those only to hosts and builders that support
-// them.
+// Hosts from Mesh's first release reject documents with unknown fields. The functions in this file find uses of newer fields.
 
 type fieldNames []string
 
@@ -12,50 +10,6 @@ func (f *fieldNames) addFieldIfUsed(name string, used bool) {
 	if used && !slices.Contains(*f, name) {
 		*f = append(*f, name)
 	}
-}
-
-// NewFields lists the module.json fields set in m that Mesh's first release did not have. A builder from that
-// release would reject these fields.
-func (m *Module) NewFields() []string {
-	var names fieldNames
-	names.addFieldIfUsed("inputs", len(m.Inputs) > 0)
-	_, scratchIsArtifact := m.Artifacts[BaseScratch]
-	for _, a := range m.Artifacts {
-		names.addFieldIfUsed("artifacts.target", a.Target != "")
-		names.addFieldIfUsed("artifacts.platforms", a.Kind == KindImage && len(a.Platforms) > 0)
-		names.addFieldIfUsed("artifacts.secrets", len(a.Secrets) > 0)
-		names.addFieldIfUsed("artifacts.network", a.Network != "")
-		names.addFieldIfUsed("artifacts.cgo", a.CGO)
-		names.addFieldIfUsed("artifacts.files", len(a.Files) > 0)
-		names.addFieldIfUsed("the base scratch", a.Base == BaseScratch && !scratchIsArtifact)
-	}
-	for _, s := range m.OwnSecrets {
-		names.addFieldIfUsed("own-secrets without a path", s.Path == "")
-		names.addFieldIfUsed("own-secrets.shared", s.Shared)
-		names.addFieldIfUsed("own-secrets.owner", s.Owner != "")
-		names.addFieldIfUsed("own-secrets.mode", s.Mode != "")
-	}
-	for _, r := range m.Resources {
-		for _, name := range r.NewFields() {
-			names.addFieldIfUsed(name, true)
-		}
-		names.addFieldIfUsed("host ports from settings", slices.ContainsFunc(r.Ports, func(p Port) bool { return p.HostSetting != "" }))
-		for _, value := range r.Env {
-			references, _ := References(value) // cannot fail: ParseModule has already rejected invalid ${…} references
-			names.addFieldIfUsed("secret values in env", slices.ContainsFunc(references, func(r Reference) bool { return r.SecretKey() != "" }))
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// MachineFields lists the module.json fields set in m that describe virtual or physical machines. The builders of Mesh's first
-// two releases would reject them.
-func (m *Module) MachineFields() []string {
-	var names fieldNames
-	names.addFieldIfUsed("profiles", len(m.Profiles) > 0)
-	names.addFieldIfUsed("virtual machines", slices.ContainsFunc(m.Resources, func(r Resource) bool { return r.Type == TypeVM }))
-	return names
 }
 
 // NewFields lists the fields set in r that Mesh's first release did not have. A host rejects these fields

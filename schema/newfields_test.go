@@ -16,7 +16,7 @@ func TestNewFieldsCoversEveryAddedResourceField(t *testing.T) {
 		restart stop-signal stop-timeout health labels exec args directory restart-on
 		mounts.source mounts.target mounts.read-only
 		health.http health.status health.tcp health.exec health.interval health.window`)
-	onlyInModules := strings.Fields("cpus memory disk cloud-init root firmware emulate sandbox network") // see MachineFields
+	onlyInModules := strings.Fields("cpus memory disk cloud-init root firmware emulate sandbox network")
 	for prefix, part := range map[string]func(*Resource) any{
 		"":        func(r *Resource) any { return r },
 		"mounts.": func(r *Resource) any { r.Mounts = []Mount{{}}; return &r.Mounts[0] },

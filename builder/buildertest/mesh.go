@@ -124,6 +124,7 @@ func (m *Mesh) Receive(queue string, f func(bus.Delivery)) (stop func()) {
 func (m *Mesh) Order(job schema.Job) {
 	m.t.Helper()
 	job.Schema = schema.Version
+	job.Protocol = schema.Protocol
 	body, err := json.Marshal(job)
 	m.failOnError(err)
 	m.Send(job.ID, body)

@@ -141,9 +141,7 @@ func runWorkers(ctx context.Context, o *options, stderr io.Writer) error {
 		return err
 	}
 	config := bus.NewConfig(broker)
-	config.Name = bus.WithFeatures("builder "+o.name,
-		bus.FeatureTrust, bus.FeatureBases, bus.FeatureSoak, bus.FeaturePromote, bus.FeatureRouteTimeouts,
-		bus.FeatureApplications, bus.FeaturePlatforms, bus.FeatureLaunch, bus.FeatureToolchains, bus.FeatureMachines, bus.FeatureImages, bus.FeatureProjects)
+	config.Name = bus.WithProtocol("builder " + o.name)
 	config.Log = log
 	// Re-read the broker credential file, because `mesh builder issue` replaces it when it changes the
 	// account's password.

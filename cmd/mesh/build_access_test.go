@@ -34,16 +34,15 @@ func (m *mesh) builderSecret(n *reconciletest.Machine, name string) []byte {
 	return value
 }
 
-// connectUpToDateBuilder connects a fake builder that advertises bus.FeatureApplications, which older
-// builders lack. Call the returned function to request a build and see what the builder receives: the job,
-// plus its decrypted registry logins and build secrets.
+// connectUpToDateBuilder connects a fake builder. Call the returned function to request a build and see what the builder
+// receives: the job, plus its decrypted registry logins and build secrets.
 func (m *mesh) connectUpToDateBuilder(node string) func(api.BuildRequestIn) (schema.Job, schema.BuildAccess) {
 	t, n := m.t, m.Join(node)
 	m.run("builder", "issue", "--node", node).wantExit(exitDone)
 	var account schema.Credential
 	json.Unmarshal(m.builderSecret(n, "broker"), &account)
 	conn := bus.Dial(t.Context(), bus.Config{URL: account.URL, Fingerprints: []string{m.Broker.Fingerprint},
-		Name: bus.WithFeatures(node, bus.FeatureTrust, bus.FeatureApplications)})
+		Name: bus.WithProtocol(node)})
 	bodies := make(chan []byte, 8)
 	var consuming sync.WaitGroup
 	consuming.Go(func() {
@@ -121,24 +120,12 @@ WHERE CASE WHEN schemaname = 'mesh'
 	}
 }
 
-func TestLongOutdatedBuilderHoldsBackOnlyBuildsThatNeedNewFields(t *testing.T) {
+func TestBuildNamesTheUpgradeOfAnOutdatedBuilder(t *testing.T) {
 	m := newMesh(t)
-	m.Source("plain", "1")
 	m.Source("web", "1")
-	m.Pool.Exec(t.Context(), `UPDATE catalogue.sources SET document = '{"name": "web", "inputs": ["libs"]}' WHERE module = 'web'`)
-	m.run("registry", "mirror", "docker.io", "mirror.test").wantExit(exitDone)
-	m.Join("n1")
-	m.run("builder", "issue", "--node", "n1").wantExit(exitDone)
-	m.Builder("n1", func(w reconciletest.Work) *schema.Result {
-		if w.Module != "plain" || w.Access != nil || w.NoCache {
-			t.Errorf("the outdated builder received %+v", w.Job)
-		}
-		return new(builtResult(w.Module, "1", nil))
-	})
-	m.run("build", "--behind").wantExit(exitPartly).wantStdout("built", "too old for inputs").wantStderr("mesh build builder && mesh deploy builder --no-build")
-	// A build that failed because of an outdated builder is retried even without --retry.
-	m.run("build", "--behind").wantExit(exitFailed).wantStdout("BuilderOutdated")
-	m.run("build", "plain", "--no-cache").wantExit(exitFailed).wantStdout("too old for --no-cache")
+	m.OutdatedBuilder("n1", func(w reconciletest.Work) *schema.Result { return new(builtResult(w.Module, "1", nil)) })
+	m.run("build", "web").wantExit(exitFailed).wantStdout("BuilderOutdated", "the builder on n1 is of another release").
+		wantStderr("mesh build builder && mesh deploy builder --no-build")
 }
 
 func TestUpstreamCheckUsesTheLogin(t *testing.T) {

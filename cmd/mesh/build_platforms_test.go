@@ -29,14 +29,14 @@ func (m *mesh) joinARM(name string) *reconciletest.Machine {
 	return n
 }
 
-// connectPlatformBuilder connects a fake builder that accepts targets.
+// connectPlatformBuilder connects a fake builder with the account that the controller issues.
 func (m *mesh) connectPlatformBuilder(n *reconciletest.Machine, build func(schema.Job) schema.Result) {
 	t := m.t
 	m.run("builder", "issue", "--node", n.Name).wantExit(exitDone)
 	var account schema.Credential
 	json.Unmarshal(m.builderSecret(n, "broker"), &account)
 	conn := bus.Dial(t.Context(), bus.Config{URL: account.URL, Fingerprints: []string{m.Broker.Fingerprint},
-		Name: bus.WithFeatures(n.Name, bus.FeatureApplications, bus.FeaturePlatforms)})
+		Name: bus.WithProtocol(n.Name)})
 	var consuming sync.WaitGroup
 	consuming.Go(func() {
 		conn.Consume(t.Context(), bus.Builds, 1, func(ctx context.Context, d bus.Delivery) error {
@@ -152,24 +152,4 @@ func TestLongDeclinedBuildGoesToAnotherBuilder(t *testing.T) {
 	if err := m.Pool.QueryRow(t.Context(), `SELECT bool_or(outcome = 'built' AND job->'targets'->'declined' ? 'n1') FROM mesh.builds`).Scan(&offeredAgain); err != nil || !offeredAgain {
 		t.Errorf("a build succeeded after n1 declined it: %t, %v, want true", offeredAgain, err)
 	}
-}
-
-func TestLongOldBuilderNeverDecidesAPlatform(t *testing.T) {
-	m := newMesh(t)
-	m.Source("web", "1")
-	m.Hold(builtFor(amd64))
-	m.Join("n1")
-	m.joinARM("pi")
-	m.run("builder", "issue", "--node", "n1").wantExit(exitDone)
-	m.Builder("n1", func(w reconciletest.Work) *schema.Result {
-		if w.Targets != nil {
-			t.Errorf("the old builder received %+v", w.Targets)
-		}
-		return new(builtFor(amd64))
-	})
-	m.run("assign", "web", "--node", "pi")
-	m.run("build", "web").wantExit(exitFailed).wantStdout("too old for building for " + arm64)
-	m.run("assign", "web", "--node", "n1").wantExit(exitDone)
-	m.run("build", "web").wantExit(exitDone)
-	reconciletest.Until(t, "the module is still behind", func() bool { return strings.Contains(m.run("behind", "-o", "json").stdout, "PlatformNeeded") })
 }

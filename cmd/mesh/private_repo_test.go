@@ -175,8 +175,7 @@ func (p *pipelineFixture) startBuilder(node string) (stop func()) {
 		p.t.Fatal(err)
 	}
 	conn := bus.Dial(ctx, bus.Config{URL: broker.URL, Fingerprints: []string{broker.Fingerprint},
-		Name: bus.WithFeatures(node, bus.FeatureApplications, bus.FeatureLaunch, bus.FeatureToolchains, bus.FeatureImages, bus.FeatureProjects,
-			bus.FeatureBases, bus.FeatureSoak, bus.FeatureTrust, bus.FeaturePromote), Log: p.log()})
+		Name: bus.WithProtocol(node), Log: p.log()})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

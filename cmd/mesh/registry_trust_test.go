@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -61,16 +60,4 @@ func TestLongBuilderReceivesTrustRules(t *testing.T) {
 	if key, _ := os.ReadFile(file); len(job.Trust["hub.test"]) != 1 || job.Trust["hub.test"][0] != string(key) {
 		t.Errorf("rules = %q, want %q for hub.test", job.Trust, key)
 	}
-}
-
-func TestLongOutdatedBuilderGetsNoJobUnderTrustRules(t *testing.T) {
-	m := newMesh(t)
-	m.Source("web", "1")
-	file, _ := writeSignerKey(t, "PUBLIC KEY")
-	m.run("registry", "trust", "hub.test", "--key", file).wantExit(exitDone)
-	m.Builder("n1", func(w reconciletest.Work) *schema.Result { return new(builtResult(w.Module, "1", nil)) })
-	m.run("build", "web").wantExit(exitFailed).wantStdout("too old for trust rules")
-	m.run("registry", "trust", "other.test", "--key", file).wantStderr("too old for trust rules", "mesh build builder")
-	m.run("registry", "untrust", "hub.test", "-y").wantExit(exitDone)
-	m.run("build", "web").wantExit(exitDone)
 }

@@ -91,11 +91,8 @@ func TestReleasedMigrationsAreUnchanged(t *testing.T) {
 func TestReleasedModulesStillParse(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, commit, dir string) {
 		for _, file := range listFiles(t, dir, "*/module.json") {
-			module, err := schema.ParseModule(file, []byte(readFile(t, dir, file)))
+			_, err := schema.ParseModule(file, []byte(readFile(t, dir, file)))
 			must(t, err)
-			if commit == testenv.Version1 { // NewFields compares with the first release
-				assertEqual(t, "new fields in "+file, strings.Join(module.NewFields(), ", "), "")
-			}
 		}
 	})
 }

@@ -38,7 +38,6 @@
 // mesh with a limit of 1,000,000,000. The documented value for no limit, -1, makes RabbitMQ 3 drop a message after one
 // delivery. Only one policy applies to a queue, so one of your own with a higher priority must set delivery-limit too.
 //
-// A cluster counts the consumers of a lost RabbitMQ node until that node returns. The controller waits for each
-// consumer of the build queue to appear in the connection list, which shows its version, so the first build after such
-// a loss can wait 20 seconds.
+// A cluster counts the consumers of a lost RabbitMQ node until that node returns. To choose among builders, the controller
+// waits for each consumer of the build queue to appear in the connection list, which can take 20 seconds after such a loss.
 package bus

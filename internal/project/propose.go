@@ -72,7 +72,7 @@ func readOrGenerateProposal(ctx context.Context, o Options, defaultName string) 
 			"choose another name with " + o.Label(schema.OptionName),
 		}}
 	}
-	if p.App = o.App; !runsApp(p.Module, o.Dir, o.App) {
+	if !runsApp(p.Module, o.Dir, o.App) {
 		return nil, invalidOption(schema.OptionApp, "%s cannot change a module.json or a Compose project; leave it out, or delete module.json", o.Label(schema.OptionApp))
 	}
 	complete := completeProgram

@@ -27,7 +27,7 @@ var declared = []struct {
 	{Builds, []struct{ file, name string }{
 		{"builder/clone/errors.go", "ReasonLocal"}, {"builder/plan/plan.go", "ReasonInvalidModule"}, {"builder/compile/compile.go", "ReasonNotLocked"},
 		{"builder/failure.go", "ReasonMalformedJob"}, {"reconcile/builds/cancel.go", "reasonCancelled"}, {"schema/build.go", "ReasonBaseNotPublished"},
-		{"reconcile/builds/features.go", "reasonOutdated"}, {"reconcile/builds/isolation.go", "reasonNotAllowed"},
+		{"reconcile/builds/isolation.go", "reasonNotAllowed"},
 		{"internal/project/buildrules/reasons.go", "ReasonNoModule"}, {"reconcile/builds/verify.go", "reasonProvenance"},
 	}},
 	{HeldBack, []struct{ file, name string }{

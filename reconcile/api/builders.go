@@ -17,7 +17,7 @@ type Builder struct {
 	// Key is the fingerprint of the builder's public key. Secrets such as repository credentials are
 	// encrypted to that key. Key is empty for accounts created before Mesh had builder keys.
 	Key string `json:"key,omitempty"`
-	// Outdated is set if the builder is connected but its version is too old to run some build jobs.
+	// Outdated is set if the builder is connected but of another release, so that it builds only Mesh's upgrade.
 	Outdated bool `json:"outdated,omitempty"`
 	// ConnectionUnknown is set if the broker failed to list its connections. Connected is then false.
 	ConnectionUnknown bool `json:"connectionUnknown,omitempty"`

@@ -59,9 +59,6 @@ func (in InspectIn) Await(ctx context.Context, caller Caller, onPending func()) 
 		if err != nil {
 			return out, err
 		}
-		if out.Proposal != nil && out.Proposal.App != in.Options.App {
-			return Inspection{}, &Error{Code: CodeUnsupported, Message: "the builder is too old to choose an application", Remedy: "mesh deploy builder"}
-		}
 		if in.Resume = out.Pending; in.Resume == "" {
 			return out, nil
 		}

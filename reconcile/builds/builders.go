@@ -160,7 +160,7 @@ FROM mesh.builders b ORDER BY b.node`)
 		for _, connection := range connections {
 			if connection.User == builders[i].Account && connection.State == "running" {
 				builders[i].Connected = true
-				builders[i].Outdated = connection.ClientName != "" && !connection.HasFeature(bus.FeatureApplications)
+				builders[i].Outdated = connection.ClientName != "" && !connection.SharesProtocol()
 			}
 		}
 	}

@@ -62,6 +62,8 @@ type Builds struct {
 	unlisted unlistedConsumers
 	order    baseOrder
 
+	startedAt time.Time
+
 	inspections sync.Map // *pendingInspection by job ID
 
 	mu      sync.Mutex
@@ -93,7 +95,7 @@ func (b *Builds) Extension() extension.Extension {
 		References: listRegistryReferences,
 		Prune:      pruneLogs,
 		API: func(*extension.Context) []extension.Method {
-			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), b.trustAPIMethods(), b.apiMethodsForBuildSecrets(), snapshotMethods(),
+			return slices.Concat(b.apiMethods(), b.registryLoginAPIMethods(), trustAPIMethods(), b.apiMethodsForBuildSecrets(), snapshotMethods(),
 				generatedFileMethods(), b.launchPlanMethods())
 		},
 		Reconcilers: []extension.Reconciler{
@@ -217,6 +219,7 @@ func requestedModules(in api.BuildRequestIn) []string {
 // so builds can still be read from the database during a broker outage.
 func (b *Builds) startBuildQueueConsumers(_ context.Context, c *extension.Context) error {
 	b.host = c
+	b.startedAt = c.Clock.Now()
 	ctx, cancel := context.WithCancel(context.Background())
 	b.stop = cancel
 	reply := bus.ReplyTopology(b.config.Client)

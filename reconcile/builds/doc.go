@@ -47,12 +47,12 @@
 // images. Toolchain images come with the result instead, because the installer and the builders must produce the same
 // manifest from different copies of one compiler. A poll only stores digests: it starts no build.
 //
-// # Builder features
+// # Builders of another release
 //
-// Builders advertise features in their broker connection's name. Older controllers parse results strictly but ignore
-// that name, and a rolled-back builder stops advertising at once. A job with newer fields waits in the database until
-// the broker has listed every consumer. A second queue would let versions work side by side, but would need new
-// permissions for every existing account.
+// A job has the controller's protocol number, and a builder of another one refuses it before it clones anything. The controller
+// sends the job again while a builder announces its protocol in the name of its broker connection, and otherwise fails the build.
+// Jobs for Mesh's own programs have no number, so that any builder can build an upgrade. A queue for each protocol would need
+// new permissions for every account, and would strand its jobs in an upgrade or a rollback.
 //
 // # Credentials
 //

@@ -89,7 +89,7 @@ func (b *Builds) awaitInspector(ctx context.Context) error {
 		if !backoff.Sleep(ctx, 100*time.Millisecond) {
 			return &api.Error{
 				Code: api.CodeConflict, Message: "no builder that can read a project is connected",
-				Remedy: "mesh builder ls shows the builders; upgrade one from an earlier release with mesh deploy builder",
+				Remedy: "mesh builder ls shows the builders",
 			}
 		}
 	}
@@ -155,6 +155,9 @@ func (b *Builds) awaitInspection(ctx context.Context, pending *pendingInspection
 	case answer := <-pending.answer:
 		b.inspections.Delete(pending.id)
 		out, err := pending.openAnswer(answer.body)
+		if errors.Is(err, errOtherProtocol) {
+			return out, &api.Error{Code: api.CodeConflict, Message: describeOutdatedBuilder(answer.builder), Remedy: hint.Upgrade(builderModule)}
+		}
 		if err != nil {
 			return out, &api.Error{
 				Code: api.CodeConflict, Message: fmt.Sprintf("the builder on %s could not read the project: %v", answer.builder, err),
@@ -171,11 +174,16 @@ func (b *Builds) awaitInspection(ctx context.Context, pending *pendingInspection
 	}
 }
 
+var errOtherProtocol = errors.New("the builder has another protocol")
+
 func (p *pendingInspection) openAnswer(body []byte) (api.Inspection, error) {
 	out := p.source
 	var answer inspection.Answer
 	if err := json.Unmarshal(body, &answer); err != nil {
 		return out, err
+	}
+	if answer.Protocol != schema.Protocol {
+		return out, errOtherProtocol
 	}
 	if answer.Error != "" {
 		return out, errors.New(answer.Error)

@@ -266,7 +266,7 @@ func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *modul
 	var targets []string
 	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason, &targets}, func() error {
 		build := last
-		build.Failed = (outcome == string(schema.OutcomeFailed) && !lacksBase(reason) && reason != reasonOutdated) ||
+		build.Failed = (outcome == string(schema.OutcomeFailed) && !lacksBase(reason) && reason != schema.ReasonBuilderOutdated) ||
 			outcome == string(schema.OutcomeRefused)
 		m := index.getOrCreate(name)
 		m.last, m.lastTargets = &build, slices.Clone(targets)

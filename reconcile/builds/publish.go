@@ -9,9 +9,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -20,11 +22,11 @@ import (
 func (b *Builds) publishJob(ctx context.Context, run *extension.Run, id string) (string, error) {
 	var document []byte
 	var build orderedBuild
-	var repeats int
+	var repeats, refusals int
 	var published *time.Time
 	err := run.Store.QueryRow(ctx, `
-SELECT job, requested_at, published_at, module, bases, behind, repeats FROM mesh.builds WHERE id = $1 AND outcome = ''`, id).
-		Scan(&document, &build.requested, &published, &build.module, &build.bases, &build.behind, &repeats)
+SELECT job, requested_at, published_at, module, bases, behind, repeats, refusals FROM mesh.builds WHERE id = $1 AND outcome = ''`, id).
+		Scan(&document, &build.requested, &published, &build.module, &build.bases, &build.behind, &repeats, &refusals)
 	if errors.Is(err, pgx.ErrNoRows) || (err == nil && published != nil) {
 		return extension.Done, nil
 	}
@@ -79,7 +81,19 @@ SELECT job, requested_at, published_at, module, bases, behind, repeats FROM mesh
 	if job.Images, err = b.imagesForJob(ctx, run.Store, job, &module); err != nil {
 		return "", err
 	}
-	if ready, err := b.adaptJobToBuilderVersions(ctx, run, &job, &module); err != nil || !ready {
+	if err := addToolchainImagesToJob(ctx, run.Store, &job); err != nil {
+		return "", err
+	}
+	job.ReportBase = mayHaveBases(&module)
+	if !job.IsUpgrade() {
+		job.Protocol = schema.Protocol
+	}
+	// Secrets are sealed to the builders that exist now, so a job in the queue would lack them for one that is added later.
+	hasSecrets := !ready || len(job.Credentials) > 0 || job.Access != nil
+	if hasSecrets && b.Consumers(ctx) == 0 {
+		return extension.SyncAgain, nil
+	}
+	if known, err := b.preferNativeBuilder(ctx, run.Store, job.Targets); err != nil || !known {
 		return extension.SyncAgain, err
 	}
 	body, err := json.Marshal(job)
@@ -97,11 +111,9 @@ SELECT job, requested_at, published_at, module, bases, behind, repeats FROM mesh
 		return "", fmt.Errorf("send the job for build %s to the broker: %w", id, err)
 	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
-		// A builder may already have declined the job, or run it before a base. That changes the row and queues it to be sent again.
-		// Targets that an old builder did not receive are removed, so that the module stays behind for them.
+		// A builder may already have declined or refused the job, or run it before a base. That changes the row and queues it to be sent again.
 		_, err := tx.Exec(ctx, `
-UPDATE mesh.builds SET published_at = mesh.mesh_now(), job = CASE WHEN $3 THEN job - 'targets' ELSE job END
-WHERE id = $1 AND job = $2 AND repeats = $4`, id, document, job.Targets == nil, repeats)
+UPDATE mesh.builds SET published_at = mesh.mesh_now() WHERE id = $1 AND job = $2 AND repeats = $3 AND refusals = $4`, id, document, repeats, refusals)
 		return err
 	})
 }
@@ -146,4 +158,20 @@ WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval RETURNING i
 		return err
 	}
 	return c.Work.EnqueueMany(ctx, tx, workPublish, lost)
+}
+
+// readJobModule returns the catalogue's copy of a job's module.json, or the zero value. For a job that names a commit, it is that of
+// the watched ref.
+func readJobModule(ctx context.Context, q inventory.Queryer, job schema.Job) (module schema.Module, _ error) {
+	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
+		return module, err
+	}
+	err := q.QueryRow(ctx, `
+SELECT s.document FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
+WHERE r.url = $1 AND ($2 IN (r.ref, r.head_ref) OR $2 ~ '^[0-9a-f]{40}$') AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`,
+		catalogue.SourceKey(job.Repository, job.Environment), job.Ref, job.Path).Scan(&module)
+	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
+		return module, fmt.Errorf("read module.json from the catalogue for build %s: %w", job.ID, err)
+	}
+	return module, nil
 }

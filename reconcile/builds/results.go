@@ -37,6 +37,12 @@ func (b *Builds) handleBuildResultMessage(ctx context.Context, d bus.Delivery) e
 	if result.ID != d.CorrelationID {
 		return b.rejectMessage(ctx, d, fmt.Sprintf("result ID %q does not match correlation ID %q", result.ID, d.CorrelationID))
 	}
+	switch handled, err := b.handleProtocolRefusal(ctx, builder, *result); {
+	case err != nil:
+		return requeueErrorWithBackoff(ctx, err)
+	case handled:
+		return nil
+	}
 	switch offered, err := b.offerDeclinedJobAgain(ctx, builder, *result); {
 	case err != nil:
 		return requeueErrorWithBackoff(ctx, err)

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -29,50 +28,27 @@ func requiredPlatforms(job schema.Job) []string {
 	return job.Targets.Required
 }
 
-// adaptTargetsToBuilders completes the job's targets for the connected builders. If some of them cannot parse
-// targets, it removes the targets where that is harmless, and otherwise returns those builders' nodes.
-func adaptTargetsToBuilders(ctx context.Context, q inventory.Queryer, job *schema.Job, builders builderConnections) (outdated []string, _ error) {
-	targets := job.Targets
+// preferNativeBuilder sets [schema.Targets.Native]. It returns false if the connected builders are not known yet.
+func (b *Builds) preferNativeBuilder(ctx context.Context, q inventory.Queryer, targets *schema.Targets) (known bool, _ error) {
 	if targets == nil {
-		return nil, nil
+		return true, nil
 	}
-	var all, willing []string // platforms of all connected builders, and of those that have not declined
-	err := q.QueryRow(ctx, `
-SELECT array_agg(DISTINCT platform), array_agg(DISTINCT platform) FILTER (WHERE name <> ALL(coalesce($2::text[], '{}')))
-FROM mesh.nodes WHERE name = ANY($1)`, slices.Collect(maps.Keys(builders)), slices.Collect(maps.Keys(targets.Declined))).Scan(&all, &willing)
+	builders, known, err := b.connectedBuilders(ctx)
+	if err != nil || !known {
+		return false, err
+	}
+	platforms, err := store.Value[[]string](ctx, q, "list the platforms of the connected builders",
+		`SELECT array_agg(platform) FROM mesh.nodes WHERE name = ANY($1)`, builders.notDeclining(*targets))
 	if err != nil {
-		return nil, fmt.Errorf("list the platforms of the connected builders: %w", err)
+		return false, err
 	}
-	if outdated = builders.lacking(bus.FeaturePlatforms); len(outdated) == 0 {
-		targets.Native = len(targets.Required) == 1 && slices.Contains(willing, targets.Required[0])
-		return nil, nil
-	}
-	manifests, err := inventory.Manifests(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	current, built := manifests[job.Module]
-	losesPlatform := slices.ContainsFunc(without(targets.Required, all), func(platform string) bool {
-		return built && schema.ArtifactsRunOn(current.Document.Artifacts, platform)
-	})
-	harmless := len(all) == 1 && slices.Contains(targets.Required, all[0]) && !losesPlatform
-	if !harmless && job.Module != builderModule && (!built || hasPlatforms(current.Document.Artifacts)) { // a builder can always build its upgrade
-		return outdated, nil
-	}
-	job.Targets = nil
-	for _, artifact := range current.Document.Artifacts {
-		if len(artifact.Variants) > 0 {
-			job.Current = nil // an old builder cannot parse that manifest
-		}
-	}
-	return nil, nil
+	targets.Native = len(targets.Required) == 1 && slices.Contains(platforms, targets.Required[0])
+	return true, nil
 }
 
-// hasPlatforms reports whether a builder's platform affects any of the artifacts.
-func hasPlatforms(artifacts map[string]schema.Built) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(artifacts)), func(b schema.Built) bool {
-		return b.Kind == schema.KindBundle || b.Kind == schema.KindImage
-	})
+// notDeclining returns the nodes whose builder has this protocol and has not declined the targets.
+func (builders builderNodes) notDeclining(targets schema.Targets) []string {
+	return slices.DeleteFunc(slices.Clone(builders.current), func(node string) bool { return targets.Declined[node] > 0 })
 }
 
 // offerDeclinedJobAgain queues a job again if its builder declined it and another builder may not. Otherwise it
@@ -100,7 +76,7 @@ SELECT job->'targets' FROM mesh.builds WHERE id = $1 AND outcome = '' AND cancel
 			targets.Declined = map[string]int{}
 		}
 		targets.Declined[builder]++
-		offered = !known || slices.ContainsFunc(slices.Collect(maps.Keys(builders)), func(node string) bool { return targets.Declined[node] == 0 })
+		offered = !known || len(builders.notDeclining(targets)) > 0
 		if !offered {
 			return nil
 		}

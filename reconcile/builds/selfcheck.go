@@ -75,8 +75,8 @@ func (b *Builds) checkBuilders(ctx context.Context, q inventory.Queryer) ([]api.
 	for _, builder := range builders {
 		if builder.Outdated && hasBuilder[builder.Node] {
 			findings = append(findings, api.Finding{
-				Check: "builder.outdated", Severity: extension.SeverityInfo, Fix: hint.Upgrade(builderModule),
-				Message: "the builder of " + builder.Node + " is outdated: no build can use registry logins, mirrors, build secrets or newer module.json fields",
+				Check: "builder.outdated", Severity: extension.SeverityWarning, Fix: hint.Upgrade(builderModule),
+				Message: describeOutdatedBuilder(builder.Node),
 			})
 		}
 		if builder.Connected {

@@ -16,7 +16,7 @@ import (
 const workRepairTag = "build.repair-tag"
 
 // tagRepairer points a module's [registry.NewestTag] at its current manifest. The two differ after a build that was withdrawn
-// or discarded, and after an older builder has published a candidate.
+// or discarded.
 type tagRepairer struct {
 	restore func(ctx context.Context, q inventory.Queryer, module string) error // see [Config.RestoreNewest]
 }

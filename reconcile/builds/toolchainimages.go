@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -30,7 +29,7 @@ func recordToolchainImages(ctx context.Context, tx pgx.Tx, result schema.Result)
 INSERT INTO mesh.toolchain_images AS t (module, manifest, digests, recorded_at) VALUES ($1, $2, $3, mesh.mesh_now())
 ON CONFLICT (module) DO UPDATE SET manifest = $2, digests = $3, recorded_at = excluded.recorded_at
 WHERE t.manifest <> excluded.manifest OR t.digests <> excluded.digests`, result.Module, result.Digest, result.Toolchains)
-	case result.Outcome == schema.OutcomeBuilt: // also by an older builder, whose build must not leave the module behind
+	case result.Outcome == schema.OutcomeBuilt:
 		_, err = tx.Exec(ctx, `DELETE FROM mesh.toolchain_images WHERE module = $1`, result.Module)
 	}
 	if err != nil {
@@ -67,11 +66,8 @@ func mayHaveBases(module *schema.Module) bool {
 	})
 }
 
-// addToolchainImagesToJob sets [schema.Job.Toolchains], if every builder accepts it.
-func addToolchainImagesToJob(ctx context.Context, q inventory.Queryer, job *schema.Job, builders builderConnections) error {
-	if len(builders.lacking(bus.FeatureToolchains)) > 0 {
-		return nil
-	}
+// addToolchainImagesToJob sets [schema.Job.Toolchains].
+func addToolchainImagesToJob(ctx context.Context, q inventory.Queryer, job *schema.Job) error {
 	job.Toolchains = map[string]string{}
 	if job.Current == nil {
 		return nil

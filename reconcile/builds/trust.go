@@ -15,8 +15,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/build/recipe"
-	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -25,14 +23,14 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-func (b *Builds) trustAPIMethods() []extension.Method {
+func trustAPIMethods() []extension.Method {
 	hostOf := func(text string) string {
 		prefix, _ := registry.ParseTrustPrefix(text) // the method reports the error
 		host, _, _ := strings.Cut(prefix, "/")
 		return host
 	}
 	return []extension.Method{
-		extension.Handle(api.RegistryTrust, registryPermissionOptions(func(in api.RegistryTrustIn) string { return hostOf(in.Prefix) }), b.addSigner),
+		extension.Handle(api.RegistryTrust, registryPermissionOptions(func(in api.RegistryTrustIn) string { return hostOf(in.Prefix) }), addSigner),
 		extension.Handle(api.RegistryUntrust, registryPermissionOptions(func(in api.RegistryUntrustIn) string { return hostOf(in.Prefix) }), removeSigner),
 		extension.Handle(api.RegistrySigners, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.RegistrySignersOut, error) {
 			signers, err := listSigners(ctx, c.Tx)
@@ -59,7 +57,7 @@ func parseSignerKey(text string) ([]byte, error) {
 	return nil, invalidInputError("the key must be ECDSA, Ed25519, or RSA with at least 2048 bits")
 }
 
-func (b *Builds) addSigner(ctx context.Context, c *extension.MethodContext, in api.RegistryTrustIn) (out api.RegistryTrustOut, _ error) {
+func addSigner(ctx context.Context, c *extension.MethodContext, in api.RegistryTrustIn) (out api.RegistryTrustOut, _ error) {
 	prefix, err := registry.ParseTrustPrefix(in.Prefix)
 	if err != nil {
 		return out, invalidInputError("%v", err)
@@ -67,17 +65,6 @@ func (b *Builds) addSigner(ctx context.Context, c *extension.MethodContext, in a
 	key, err := parseSignerKey(in.Key)
 	if err != nil {
 		return out, err
-	}
-	// Under a rule, an outdated builder could not even build its own upgrade.
-	builders, _, err := b.connectedBuilders(ctx)
-	if err != nil {
-		return out, err
-	}
-	if outdated := builders.lacking(bus.FeatureTrust); len(outdated) > 0 {
-		return out, &api.Error{
-			Code: api.CodeBlocked, Remedy: hint.Upgrade(builderModule),
-			Message: "the builder on " + strings.Join(outdated, ", ") + " is too old for trust rules",
-		}
 	}
 	_, err = c.Tx.Exec(ctx, `INSERT INTO mesh.image_signers (prefix, fingerprint, public_key) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING`,
 		prefix, schema.Digest(key), string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: key})))

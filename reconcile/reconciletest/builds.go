@@ -152,7 +152,27 @@ type Builder struct {
 // Builder starts a fake builder that calls buildFn for each job and publishes the result, unless it is nil.
 func (m *Mesh) Builder(node string, buildFn func(Work) *schema.Result) *Builder {
 	m.T.Helper()
-	b := &Builder{m: m, node: node, conn: m.Dial(node, bus.BuilderAccount)}
+	return m.startBuilder(node, m.Dial(node, bus.BuilderAccount), buildFn)
+}
+
+// OutdatedBuilder is like [Mesh.Builder] for a builder of release 0.6, which cannot parse a job that has a protocol.
+func (m *Mesh) OutdatedBuilder(node string, buildFn func(Work) *schema.Result) *Builder {
+	m.T.Helper()
+	conn := m.dialAs(bus.BuilderAccount(node, rand.Text()), "builder "+node)
+	return m.startBuilder(node, conn, func(w Work) *schema.Result {
+		if w.Protocol == 0 {
+			return buildFn(w)
+		}
+		now := time.Now().UTC()
+		return &schema.Result{
+			Schema: schema.Version, Outcome: schema.OutcomeRefused, Builder: node, Started: now, Ended: now,
+			Error: &schema.BuildError{Reason: schema.ReasonMalformedJob, Message: "protocol: unknown field"},
+		}
+	})
+}
+
+func (m *Mesh) startBuilder(node string, conn *bus.Conn, buildFn func(Work) *schema.Result) *Builder {
+	b := &Builder{m: m, node: node, conn: conn}
 	m.consumeQueue(b.conn, bus.Builds, func(d bus.Delivery) {
 		job, err := schema.ParseJob("job", d.Body)
 		if err != nil {

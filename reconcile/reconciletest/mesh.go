@@ -203,13 +203,17 @@ func (m *Mesh) AdminConn() *bus.Conn {
 // Dial creates a broker account for a node and connects with it.
 func (m *Mesh) Dial(node string, account func(node, password string) bus.Account) *bus.Conn {
 	m.T.Helper()
-	password := rand.Text()
-	created := account(node, password)
+	created := account(node, rand.Text())
+	return m.dialAs(created, bus.WithProtocol(created.Name))
+}
+
+func (m *Mesh) dialAs(created bus.Account, clientName string) *bus.Conn {
+	m.T.Helper()
 	if err := m.Config.Admin.PutAccount(m.T.Context(), created); err != nil {
 		m.T.Fatal(err)
 	}
 	conn := bus.Dial(m.T.Context(), bus.Config{
-		URL: "amqps://" + created.Name + ":" + password + "@" + m.Broker.Host + "/", Fingerprints: []string{m.Broker.Fingerprint}, Name: created.Name,
+		URL: "amqps://" + created.Name + ":" + created.Password + "@" + m.Broker.Host + "/", Fingerprints: []string{m.Broker.Fingerprint}, Name: clientName,
 		Log: slog.New(slog.DiscardHandler),
 	})
 	m.T.Cleanup(conn.Close)

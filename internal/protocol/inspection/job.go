@@ -36,4 +36,6 @@ type Answer struct {
 	ID     string        `json:"id"`
 	Result schema.Sealed `json:"result,omitzero"` // a [Result]
 	Error  string        `json:"error,omitempty"` // why the builder could not open the job
+	// Protocol is the builder's [schema.Protocol]. The controller discards an answer of another one.
+	Protocol int `json:"protocol"`
 }
