@@ -561,3 +561,20 @@ func TestRefusedResultWithoutSourceEndsBuild(t *testing.T) {
 		t.Errorf("build = %+v, want the requested source and the builder's error", build)
 	}
 }
+
+// The installer and a restore migrate the catalogue's tables, and start the controller before the catalogue.
+func TestControllerWorksBeforeAnyCatalogueHasRun(t *testing.T) {
+	m := newMesh(t)
+	if _, err := m.Pool.Exec(t.Context(), `DELETE FROM catalogue.instances`); err != nil {
+		t.Fatal(err)
+	}
+	if got := mustCall(m, api.SystemStatus, api.None{}).Catalogue.State; got != api.CatalogueAbsent {
+		t.Errorf("state of the catalogue = %q, want %q", got, api.CatalogueAbsent)
+	}
+	mustCall(m, api.RepositoryAdd, api.RepositoryAddIn{URL: reconciletest.Repository})
+	m.startBuilder("n1", successfulBuildFunc("1"))
+	builds := mustCall(m, api.BuildRequest, api.BuildRequestIn{Repository: reconciletest.Repository, Path: "modules/shop"}).Builds
+	if got := m.waitForBuilds(builds)[0]; got.State != "built" {
+		t.Errorf("state = %s (%+v), want built", got.State, got.Error)
+	}
+}

@@ -171,10 +171,6 @@ FROM mesh.builders b ORDER BY b.node`)
 // of removed builders. It runs whenever a key is issued. It also runs periodically, in case a node was
 // removed or the catalogue had not started yet.
 func (b *Builds) syncBuilderKeysToCatalogue(ctx context.Context, run *extension.Run, _ string) (string, error) {
-	ready, err := hasTable(ctx, run.Store, instancesTable)
-	if err != nil || !ready {
-		return extension.Done, err
-	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `
 SELECT catalogue.request_register_recipient(b.node, b.public_key) FROM mesh.builders b

@@ -47,9 +47,6 @@ func storageKeyForBuildSecret(repository int64, name string) extension.Secret {
 
 // repositoryID returns the id of a watched repository, or 0.
 func repositoryID(ctx context.Context, q inventory.Queryer, url string) (id int64, err error) {
-	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
-		return 0, err
-	}
 	err = q.QueryRow(ctx, `SELECT id FROM catalogue.repositories WHERE url = $1 AND NOT removed`, url).Scan(&id)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return 0, nil
@@ -143,9 +140,8 @@ func listRepositoryBuildSecrets(ctx context.Context, q inventory.Queryer, url st
 }
 
 func listBuildSecrets(ctx context.Context, q inventory.Queryer, repositories ...int64) ([]api.BuildSecret, error) {
-	// An older catalogue has no environment column, so it is read through to_jsonb.
 	return store.Rows(ctx, q, pgx.RowToStructByPos[api.BuildSecret], "list build secrets", `
-SELECT s.name, s.set_by, s.set_at, coalesce(to_jsonb(r)->>'environment', '')
+SELECT s.name, s.set_by, s.set_at, r.environment
 FROM mesh.build_secrets s JOIN catalogue.repositories r ON r.id = s.repository_id WHERE r.id = ANY($1) ORDER BY 4, 1`, repositories)
 }
 

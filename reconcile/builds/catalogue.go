@@ -8,18 +8,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-)
-
-// The controller checks that these catalogue tables exist before it queries them. They may be missing,
-// because the catalogue can run an older release than the controller.
-const (
-	sourcesTable   = "catalogue.sources"
-	instancesTable = "catalogue.instances" // if this table exists, so do the others from the same migration
 )
 
 // The catalogue counts as unresponsive once its heartbeat is older than maxMissedPolls poll intervals plus
@@ -29,29 +21,14 @@ const (
 	pollGrace      = time.Minute
 )
 
-// hasTable reports whether a catalogue table exists and is readable.
-func hasTable(ctx context.Context, q inventory.Queryer, table string) (bool, error) {
-	var ready bool
-	err := q.QueryRow(ctx, `SELECT coalesce(has_table_privilege(to_regclass($1), 'SELECT'), false)`, table).Scan(&ready)
-	var denied *pgconn.PgError
-	if errors.As(err, &denied) && denied.Code == "42501" {
-		return false, nil
-	}
-	return ready, err
-}
-
 // Catalogue returns the health of the catalogue. While the catalogue is not polling repositories, the
 // controller does not learn of new commits.
 func Catalogue(ctx context.Context, q inventory.Queryer) (api.Catalogue, error) {
-	ready, err := hasTable(ctx, q, instancesTable)
-	if err != nil || !ready {
-		return api.Catalogue{State: api.CatalogueAbsent, Message: "no catalogue has started yet: its tables in the database are missing or unreadable"}, err
-	}
 	var heartbeat *time.Time
 	var now time.Time
 	var poll time.Duration
 	c := api.Catalogue{State: api.CatalogueOK}
-	err = q.QueryRow(ctx, `
+	err := q.QueryRow(ctx, `
 SELECT led_at, poll, catalogue.mesh_now() FROM catalogue.instances ORDER BY led_at DESC NULLS LAST LIMIT 1`).Scan(&heartbeat, &poll, &now)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return c, fmt.Errorf("read catalogue heartbeat: %w", err)

@@ -17,9 +17,6 @@ func Commits(ctx context.Context, q inventory.Queryer, hashes []string) (map[str
 	if len(hashes) == 0 {
 		return commits, nil
 	}
-	if ready, err := hasTable(ctx, q, "catalogue.commits"); err != nil || !ready {
-		return commits, err
-	}
 	rows, err := q.Query(ctx, `SELECT hash, subject, author, committed_at FROM catalogue.commits WHERE hash = ANY($1)`, hashes)
 	if err == nil {
 		var c api.Commit
@@ -36,9 +33,6 @@ func Commits(ctx context.Context, q inventory.Queryer, hashes []string) (map[str
 
 // describeSnapshotCommits replaces the description of each snapshot with that of its checkout.
 func describeSnapshotCommits(ctx context.Context, q inventory.Queryer, hashes []string, commits map[string]api.Commit) error {
-	if ready, err := hasTable(ctx, q, snapshotVersionsTable); !ready {
-		return err
-	}
 	checkouts, err := store.Value[map[string]api.Checkout](ctx, q, "read the checkouts of snapshots", `
 SELECT jsonb_object_agg(commit, checkout - 'edits') FROM catalogue.snapshot_versions WHERE commit = ANY($1) AND checkout ? 'head'`, hashes)
 	if err != nil {

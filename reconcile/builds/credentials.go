@@ -63,13 +63,6 @@ func checkCredential(address string, c schema.RepositoryCredential) error {
 // sealAndStoreRepositorySecret stores a repository secret in the catalogue's database, with one encrypted
 // copy for each catalogue instance.
 func sealAndStoreRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose, kind string, plaintext []byte) error {
-	ready, err := hasTable(ctx, tx, instancesTable)
-	if err != nil {
-		return err
-	}
-	if !ready {
-		return noCatalogueError()
-	}
 	keys, err := store.Rows(ctx, tx, pgx.RowTo[[]byte], "read the catalogue's public keys",
 		`SELECT public_key FROM catalogue.instances ORDER BY fingerprint`)
 	if err != nil {
@@ -94,13 +87,6 @@ func sealAndStoreRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose, 
 // removeRepositorySecret deletes a repository's secret from the catalogue, for every recipient that it was
 // encrypted to.
 func removeRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose string) error {
-	ready, err := hasTable(ctx, tx, instancesTable)
-	if err != nil {
-		return err
-	}
-	if !ready {
-		return noCatalogueError()
-	}
 	var known bool
 	if err := tx.QueryRow(ctx, `SELECT catalogue.request_remove_secret($1, $2)`, url, purpose).Scan(&known); err != nil {
 		return fmt.Errorf("remove secret %q from repository %s: %w", purpose, url, err)
@@ -114,10 +100,6 @@ func removeRepositorySecret(ctx context.Context, tx pgx.Tx, url, purpose string)
 // fillCredentialInfo sets the Credential field of each repository that has a Git credential. The field gives
 // the credential's kind and the builders that can decrypt it.
 func fillCredentialInfo(ctx context.Context, q inventory.Queryer, repositories []api.Repository) error {
-	ready, err := hasTable(ctx, q, instancesTable)
-	if err != nil || !ready {
-		return err
-	}
 	rows, err := q.Query(ctx, `
 SELECT r.url, c.kind, c.given_at,
   coalesce((SELECT array_agg(t.name ORDER BY t.name) FROM catalogue.sealed s JOIN catalogue.recipients t ON t.fingerprint = s.recipient
@@ -152,10 +134,6 @@ const sealTimeout = time.Minute
 // builder. The catalogue creates these encrypted copies. ready is false if the credential exists but has no
 // copies yet.
 func repositoryCredentialsByBuilder(ctx context.Context, q inventory.Queryer, url string) (credentials map[string]schema.Sealed, ready bool, err error) {
-	has, err := hasTable(ctx, q, instancesTable)
-	if err != nil || !has {
-		return nil, true, err
-	}
 	rows, err := q.Query(ctx, `
 SELECT coalesce(t.name, ''), coalesce(s.recipient, ''), coalesce(s.info, ''), coalesce(s.data, '')
 FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id

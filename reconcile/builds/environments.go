@@ -32,7 +32,7 @@ var (
 
 // PutEnvironment creates an environment or preview rule, changes it, or restores a removed one with its data.
 func PutEnvironment(ctx context.Context, tx pgx.Tx, in api.EnvironmentIn) (none api.Environment, _ error) {
-	if err := cmp.Or(checkEnvironment(in), requireEnvironmentSupport(ctx, tx)); err != nil {
+	if err := checkEnvironment(in); err != nil {
 		return none, err
 	}
 	parent, err := requireWatchedRepositoryID(ctx, tx, in.URL)
@@ -96,16 +96,6 @@ func previewOptions(ctx context.Context, tx pgx.Tx, in api.EnvironmentIn) (limit
 		err = invalidInputError("the grace period of previews must be between 0 and 365 days")
 	}
 	return limit, grace, err
-}
-
-func requireEnvironmentSupport(ctx context.Context, q inventory.Queryer) error {
-	if supported, err := inventory.SupportsEnvironments(ctx, q); err != nil || supported {
-		return err
-	}
-	return &api.Error{
-		Code: api.CodeUnsupported, Message: "the catalogue is too old for environments and for mesh repo auto",
-		Remedy: "mesh build catalogue, then push its node",
-	}
 }
 
 // matchingEnvironments returns the environments with the given name. An empty url matches every repository.
@@ -174,9 +164,6 @@ func SetAuto(ctx context.Context, tx pgx.Tx, in api.RepositoryAutoIn) error {
 	}
 	if in.Environment == "" && in.Mode == api.AutoOff {
 		in.Mode = ""
-	}
-	if err := requireEnvironmentSupport(ctx, tx); err != nil {
-		return err
 	}
 	id, err := configurableID(ctx, tx, in.URL, in.Environment)
 	if err == nil {

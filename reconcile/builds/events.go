@@ -102,9 +102,6 @@ func clearBroken(ctx context.Context, tx pgx.Tx, module string) error {
 
 // announceSourceChanges publishes the failures and recoveries for which no build runs.
 func (b *Builds) announceSourceChanges(ctx context.Context, run *extension.Run, _ string) (string, error) {
-	if ready, err := hasTable(ctx, run.Store, sourcesTable); !ready {
-		return extension.Done, err
-	}
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
 		if err := announceInvalidSources(ctx, run.Context, tx); err != nil {
 			return err

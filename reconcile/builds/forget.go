@@ -19,12 +19,8 @@ type Source struct {
 
 // SourceOf returns a module's source.
 func SourceOf(ctx context.Context, q inventory.Queryer, module string) (source Source, _ error) {
-	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
-		return source, err
-	}
 	err := q.QueryRow(ctx, `
-SELECT url, path, modules > 1 OR coalesce((to_jsonb(r)->'decides')::boolean, false)
-  OR EXISTS (SELECT FROM catalogue.repositories e WHERE (to_jsonb(e)->>'parent_id')::bigint = r.id AND NOT e.removed)
+SELECT url, path, modules > 1 OR r.decides OR EXISTS (SELECT FROM catalogue.repositories e WHERE e.parent_id = r.id AND NOT e.removed)
 FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
 WHERE module = $1 AND holder AND s.state <> 'removed' AND NOT r.removed`, module).Scan(&source.URL, &source.Path, &source.Shared)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
@@ -51,9 +47,8 @@ func ForgetModule(ctx context.Context, tx pgx.Tx, module string) error {
 	if _, err := tx.Exec(ctx, `DELETE FROM mesh.suspended_modules WHERE module = $1`, module); err != nil {
 		return fmt.Errorf("resume the builds of %s: %w", module, err)
 	}
-	current, err := hasTable(ctx, tx, snapshotsTable) // an older catalogue still lists the module as removed
-	if current {
-		_, err = tx.Exec(ctx, `SELECT catalogue.request_forget_module($1)`, module)
+	if err := store.Exec(ctx, tx, "forget the source of "+module, `SELECT catalogue.request_forget_module($1)`, module); err != nil {
+		return err
 	}
-	return errors.Join(err, ForgetBuilds(ctx, tx, module))
+	return ForgetBuilds(ctx, tx, module)
 }

@@ -13,13 +13,12 @@ import (
 
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
-
-const generatedTable = "catalogue.generated_files"
 
 // The limits of a repository's generated files, which every build job carries.
 const (
@@ -63,11 +62,6 @@ func checkNotOwnModule(ctx context.Context, q inventory.Queryer, module string) 
 }
 
 func storeGeneratedFiles(ctx context.Context, c *extension.MethodContext, in api.GeneratedFiles) (none api.None, _ error) {
-	if supported, err := hasTable(ctx, c.Tx, generatedTable); err != nil || !supported {
-		return none, errors.Join(err, &api.Error{
-			Code: api.CodeUnsupported, Message: "the catalogue is too old to keep a generated module.json", Remedy: "mesh deploy catalogue",
-		})
-	}
 	module, _ := schema.ParseModule("module.json", []byte(in.Files["module.json"])) // it has been validated
 	if err := checkNotOwnModule(ctx, c.Tx, module.Name); err != nil {
 		return none, err
@@ -104,9 +98,6 @@ func showGeneratedFiles(ctx context.Context, c *extension.MethodContext, in api.
 // generatedFiles returns a repository's generated files by name. The map is not nil.
 func generatedFiles(ctx context.Context, q inventory.Queryer, url string) (map[string]string, error) {
 	files := map[string]string{}
-	if supported, err := hasTable(ctx, q, generatedTable); err != nil || !supported {
-		return files, err
-	}
 	err := q.QueryRow(ctx, `SELECT files FROM catalogue.generated_files JOIN catalogue.repositories ON id = repository_id WHERE url = $1`, url).Scan(&files)
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return nil, fmt.Errorf("read the generated files of %s: %w", url, err)
@@ -115,9 +106,5 @@ func generatedFiles(ctx context.Context, q inventory.Queryer, url string) (map[s
 }
 
 func deleteGeneratedFiles(ctx context.Context, tx pgx.Tx, url string) error {
-	supported, err := hasTable(ctx, tx, generatedTable)
-	if supported {
-		_, err = tx.Exec(ctx, `SELECT catalogue.request_generate_files($1, NULL)`, url)
-	}
-	return err
+	return store.Exec(ctx, tx, "delete the generated files of "+url, `SELECT catalogue.request_generate_files($1, NULL)`, url)
 }

@@ -15,8 +15,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-const gitServersTable = "catalogue.git_servers"
-
 // Lifetimes of the tokens for the built-in git server.
 const (
 	operatorGitTokenLifetime = time.Hour
@@ -30,9 +28,6 @@ func (b *Builds) issueGitAccess(ctx context.Context, c *extension.MethodContext,
 		return out, err
 	}
 	out.Credential = *access.Credential(out.Expires)
-	if ready, err := hasTable(ctx, c.Tx, gitServersTable); err != nil || !ready {
-		return out, err
-	}
 	out.Servers, err = catalogue.GitServerAddresses(ctx, c.Tx)
 	return out, err
 }
@@ -40,10 +35,7 @@ func (b *Builds) issueGitAccess(ctx context.Context, c *extension.MethodContext,
 // gitCredentialsByBuilder is like [repositoryCredentialsByBuilder], but issues the credential itself for a repository
 // on the built-in git server.
 func (b *Builds) gitCredentialsByBuilder(ctx context.Context, q inventory.Queryer, url string) (map[string]schema.Sealed, bool, error) {
-	builtIn, err := hasTable(ctx, q, gitServersTable)
-	if err == nil && builtIn {
-		builtIn, err = catalogue.NeedsGitServerCredential(ctx, q, url)
-	}
+	builtIn, err := catalogue.NeedsGitServerCredential(ctx, q, url)
 	if err != nil {
 		return nil, false, err
 	}

@@ -21,11 +21,8 @@ import (
 )
 
 // recordHandovers holds a module back if its first manifest from a repository would inherit data, or leave data or protection behind.
-// The caller must not have recorded the manifest yet. Without the catalogue, a name cannot change its repository.
+// The caller must not have recorded the manifest yet.
 func recordHandovers(ctx context.Context, tx pgx.Tx, next schema.Manifest, builtBefore bool) error {
-	if ready, err := hasTable(ctx, tx, sourcesTable); err != nil || !ready {
-		return err
-	}
 	replaced, err := listReplacedModules(ctx, tx, next.Module)
 	if err != nil {
 		return err

@@ -25,13 +25,6 @@ func (b *Builds) setWebhookSecret(ctx context.Context, tx pgx.Tx, in api.Reposit
 	if err := notice.CheckSecret(in.Secret); err != nil {
 		return out, &api.Error{Code: api.CodeInvalidInput, Message: err.Error(), Remedy: "mesh repo hook " + in.URL + " generates a secret"}
 	}
-	ready, err := hasTable(ctx, tx, instancesTable)
-	if err != nil {
-		return out, err
-	}
-	if !ready {
-		return out, noCatalogueError()
-	}
 	if !in.Rotate {
 		var created time.Time
 		rows, err := tx.Query(ctx, `SELECT c.given_at FROM catalogue.secrets c JOIN catalogue.repositories r ON r.id = c.repository_id
@@ -54,6 +47,7 @@ WHERE r.url = $1 AND c.purpose = $2`, in.URL, pki.RepositoryHook)
 	if err := sealAndStoreRepositorySecret(ctx, tx, in.URL, pki.RepositoryHook, hookKind, []byte(in.Secret)); err != nil {
 		return out, err
 	}
+	var err error
 	if out.Addresses, err = listWebhookURLs(ctx, tx); err != nil || b.config.WebhookURL == nil {
 		return out, err
 	}
@@ -77,10 +71,6 @@ WHERE hooks_url <> '' AND seen_at > catalogue.mesh_now() - ($1 * greatest(poll, 
 
 // attachWebhookStatus fills in each repository's webhook and its delivery counts.
 func attachWebhookStatus(ctx context.Context, q inventory.Queryer, repositories []api.Repository) error {
-	ready, err := hasTable(ctx, q, instancesTable)
-	if err != nil || !ready {
-		return err
-	}
 	indexByURL := map[string]int{}
 	for i, r := range repositories {
 		indexByURL[r.URL] = i
@@ -116,10 +106,6 @@ WHERE c.purpose = $1`, pki.RepositoryHook)
 
 // UnmatchedWebhooks returns counts of incoming webhooks that matched no watched repository, newest first.
 func UnmatchedWebhooks(ctx context.Context, q inventory.Queryer) ([]api.NoticeCount, error) {
-	ready, err := hasTable(ctx, q, instancesTable)
-	if err != nil || !ready {
-		return nil, err
-	}
 	return readWebhookCounts(ctx, q, `subject NOT IN (SELECT url FROM catalogue.repositories WHERE NOT removed)`)
 }
 

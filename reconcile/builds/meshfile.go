@@ -11,10 +11,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// meshFilesTable is the table in which the catalogue stores mesh.json files. Older catalogue versions do not
-// create it.
-const meshFilesTable = "catalogue.mesh_files"
-
 // MeshFile is the mesh.json of the repository that defines the mesh's desired state.
 type MeshFile struct {
 	Repository string
@@ -28,13 +24,9 @@ type MeshFile struct {
 // ReadMeshFile returns the mesh.json that the catalogue last read, or nil if no repository is configured to
 // define the desired state.
 func ReadMeshFile(ctx context.Context, q inventory.Queryer) (*MeshFile, error) {
-	ready, err := hasTable(ctx, q, meshFilesTable)
-	if err != nil || !ready {
-		return nil, err
-	}
 	var f MeshFile
-	err = q.QueryRow(ctx, `
-SELECT r.url, coalesce(f.commit, r.commit, ''), f.document, coalesce(f.error, ''), to_jsonb(f)->'encrypted', -- an older catalogue lacks the column
+	err := q.QueryRow(ctx, `
+SELECT r.url, coalesce(f.commit, r.commit, ''), f.document, coalesce(f.error, ''), f.encrypted,
   ARRAY(SELECT o.url FROM catalogue.mesh_files m JOIN catalogue.repositories o ON o.id = m.repository_id WHERE NOT o.decides ORDER BY o.url)
 FROM catalogue.repositories r LEFT JOIN catalogue.mesh_files f ON f.repository_id = r.id WHERE r.decides`).
 		Scan(&f.Repository, &f.Commit, &f.Document, &f.Error, &f.Encrypted, &f.Others)
@@ -54,13 +46,6 @@ FROM catalogue.repositories r LEFT JOIN catalogue.mesh_files f ON f.repository_i
 // repositories, the operator must clear the setting first. The extra step is deliberate: anyone who can
 // commit to the repository controls every deployment.
 func setStateRepository(ctx context.Context, tx pgx.Tx, in api.RepositoryStateIn) error {
-	ready, err := hasTable(ctx, tx, meshFilesTable)
-	if err != nil {
-		return err
-	}
-	if !ready {
-		return noCatalogueError()
-	}
 	current, err := ReadMeshFile(ctx, tx)
 	if err != nil {
 		return err

@@ -182,10 +182,6 @@ func addAssignedNodesToIndex(ctx context.Context, q inventory.Queryer, index *mo
 }
 
 func addCatalogueModulesToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
-	ready, err := hasTable(ctx, q, sourcesTable)
-	if err != nil || !ready {
-		return err
-	}
 	rows, err := q.Query(ctx, `
 SELECT s.module, s.holder, r.url, r.ref, CASE WHEN r.commit IS NULL THEN '' ELSE coalesce(r.head_ref, '') END,
   r.suspended, s.path, s.commit, s.tree, CASE WHEN $1 THEN s.document END, s.error, s.state, s.seen_at

@@ -32,9 +32,6 @@ FROM mesh.manifests m JOIN (
 type promotionStates map[string]promotionState
 
 func readPromotions(ctx context.Context, q inventory.Queryer) (promotionStates, error) {
-	if ready, err := hasTable(ctx, q, sourcesTable); !ready {
-		return nil, err
-	}
 	rows, err := q.Query(ctx, promotionsSQL)
 	if err != nil {
 		return nil, fmt.Errorf("list the promoted modules: %w", err)

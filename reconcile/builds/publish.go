@@ -163,9 +163,6 @@ WHERE outcome = '' AND published_at < mesh.mesh_now() - $1::interval RETURNING i
 // readJobModule returns the catalogue's copy of a job's module.json, or the zero value. For a job that names a commit, it is that of
 // the watched ref.
 func readJobModule(ctx context.Context, q inventory.Queryer, job schema.Job) (module schema.Module, _ error) {
-	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
-		return module, err
-	}
 	err := q.QueryRow(ctx, `
 SELECT s.document FROM catalogue.sources s JOIN catalogue.repositories r ON r.id = s.repository_id
 WHERE r.url = $1 AND ($2 IN (r.ref, r.head_ref) OR $2 ~ '^[0-9a-f]{40}$') AND s.path = $3 AND s.state <> 'removed' AND s.document IS NOT NULL`,

@@ -14,9 +14,6 @@ const maxReleaseDays = 180
 
 // checkReleaseAge warns if the controller was built from an old commit. The installer gives Mesh's source the date of its release.
 func checkReleaseAge(ctx context.Context, q inventory.Queryer) ([]api.Finding, error) {
-	if ready, err := hasTable(ctx, q, "catalogue.commits"); !ready {
-		return nil, err
-	}
 	manifests, err := inventory.Manifests(ctx, q)
 	if err != nil {
 		return nil, err

@@ -19,7 +19,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// noCatalogueError returns the error for requests made before the catalogue has created its tables.
+// noCatalogueError returns the error for requests made before the catalogue has stored its key.
 func noCatalogueError() error {
 	return &api.Error{
 		Code: api.CodeUnavailable, Message: "the catalogue has not started yet",
@@ -31,13 +31,6 @@ func noCatalogueError() error {
 func AddRepository(ctx context.Context, tx pgx.Tx, in api.RepositoryAddIn) (api.Repository, error) {
 	if err := checkRepositoryURL(in.URL); err != nil {
 		return api.Repository{}, err
-	}
-	ready, err := hasTable(ctx, tx, sourcesTable)
-	if err != nil {
-		return api.Repository{}, err
-	}
-	if !ready {
-		return api.Repository{}, noCatalogueError()
 	}
 	known, err := queryRepositories(ctx, tx, "")
 	if err != nil {
@@ -111,13 +104,6 @@ func wrapCatalogueError(err error, operation string) error {
 // RequestRepository asks the catalogue to change a watched repository, by calling the SQL function
 // catalogue.<function>(url, arguments...). It returns a not-found error if the repository is not watched.
 func RequestRepository(ctx context.Context, tx pgx.Tx, function, url string, arguments ...any) error {
-	ready, err := hasTable(ctx, tx, sourcesTable)
-	if err != nil {
-		return err
-	}
-	if !ready {
-		return noCatalogueError()
-	}
 	if function == "request_remove_repository" {
 		if err := errors.Join(removeAllBuildSecrets(ctx, tx, url), deleteGeneratedFiles(ctx, tx, url)); err != nil {
 			return err
@@ -175,20 +161,15 @@ func (b *Builds) ListRepositories(ctx context.Context, q inventory.Queryer, scop
 
 // Repositories returns the watched repositories, sorted by URL.
 func Repositories(ctx context.Context, q inventory.Queryer) ([]api.Repository, error) {
-	ready, err := hasTable(ctx, q, sourcesTable)
-	if err != nil || !ready {
-		return []api.Repository{}, err
-	}
 	return queryRepositories(ctx, q, "")
 }
 
 func queryRepositories(ctx context.Context, q inventory.Queryer, url string) ([]api.Repository, error) {
-	// An older catalogue has no auto and parent_id columns, so they are read through to_jsonb.
 	rows, err := q.Query(ctx, `
 SELECT url, ref, watch, CASE WHEN suspended THEN '`+api.RepositorySuspended+`' ELSE state END, message, coalesce(commit, ''),
-  modules, last_checked, last_success, coalesce(to_jsonb(r)->>'auto', ''),
+  modules, last_checked, last_success, auto,
   NOT suspended AND coalesce(refresh_requested > last_checked, last_checked IS NULL), CASE WHEN commit IS NULL THEN '' ELSE coalesce(head_ref, '') END
-FROM catalogue.repositories r WHERE NOT removed AND to_jsonb(r)->>'parent_id' IS NULL AND ($1 = '' OR url = $1) ORDER BY url`, url)
+FROM catalogue.repositories r WHERE NOT removed AND parent_id IS NULL AND ($1 = '' OR url = $1) ORDER BY url`, url)
 	if err != nil {
 		return nil, fmt.Errorf("list watched repositories: %w", err)
 	}

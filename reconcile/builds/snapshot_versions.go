@@ -15,9 +15,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// snapshotVersionsTable is missing until the catalogue has been upgraded. Only the newest snapshot is stored meanwhile.
-const snapshotVersionsTable = "catalogue.snapshot_versions"
-
 // A module retains the snapshots that are deployed, and those of its last uploads and successful builds.
 const (
 	retainedUploads = 3
@@ -119,9 +116,6 @@ func SnapshotCommit(ctx context.Context, q inventory.Queryer, module, digest str
 
 // querySnapshotVersions returns the versions of a snapshot that meet a condition, newest first. Its arguments start at $3.
 func querySnapshotVersions(ctx context.Context, q inventory.Queryer, of api.Snapshot, condition string, args ...any) ([]api.Snapshot, error) {
-	if supported, err := hasTable(ctx, q, snapshotVersionsTable); !supported {
-		return nil, err
-	}
 	return store.Rows(ctx, q, pgx.RowToStructByPos[api.Snapshot], "list the snapshots of "+of.Module, `
 SELECT module, $2::text, origin, digest, coalesce(checkout_by, stored_by), stored_at, commit, checkout FROM catalogue.snapshot_versions
 WHERE module = $1 AND `+condition+` ORDER BY stored_at DESC`, append([]any{of.Module, of.Repository}, args...)...)
@@ -148,20 +142,13 @@ func checkSnapshotReplaceable(newest api.Snapshot, in api.SnapshotPart, caller s
 
 // useSnapshot makes a complete archive the module's newest snapshot, in place of previous.
 func useSnapshot(ctx context.Context, c *extension.MethodContext, previous api.Snapshot, in api.SnapshotPart) error {
-	hasVersions, err := hasTable(ctx, c.Tx, snapshotVersionsTable)
-	if err != nil {
-		return err
-	}
-	if hasVersions && previous.Digest != "" && previous.Commit == "" { // an earlier release stored it
+	if previous.Digest != "" && previous.Commit == "" { // an earlier release stored it
 		if err := recordSnapshotVersion(ctx, c, in.Module, nil); err != nil {
 			return err
 		}
 	}
 	if _, err := c.Tx.Exec(ctx, `SELECT catalogue.request_use_snapshot($1, $2, $3, $4)`, in.Module, in.Digest, in.Origin, c.Caller.Name); err != nil {
 		return err
-	}
-	if !hasVersions {
-		return nil
 	}
 	if err := recordSnapshotVersion(ctx, c, in.Module, in.Checkout); err != nil {
 		return err

@@ -26,8 +26,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-const snapshotsTable = "catalogue.snapshots"
-
 func snapshotMethods() []extension.Method {
 	return []extension.Method{
 		extension.Handle(api.SnapshotPut, extension.Options{
@@ -131,18 +129,14 @@ func putSnapshotPart(ctx context.Context, c *extension.MethodContext, in api.Sna
 
 // snapshotURL returns the URL under which a module's snapshot is watched, or else one on a git server that builders reach.
 func snapshotURL(ctx context.Context, q inventory.Queryer, module string) (string, error) {
-	var servers []string
-	supported, err := hasTable(ctx, q, snapshotsTable)
-	if supported {
-		servers, err = catalogue.GitServerAddresses(ctx, q)
-	}
+	servers, err := catalogue.GitServerAddresses(ctx, q)
 	if err != nil {
 		return "", err
 	}
 	if len(servers) == 0 {
 		return "", &api.Error{
 			Code: api.CodeUnsupported, Message: "the mesh has no built-in git server that stores snapshots",
-			Remedy: "upgrade the catalogue with mesh deploy catalogue, or push the project to a git server and run mesh launch URL",
+			Remedy: "check the catalogue with mesh doctor, or push the project to a git server and run mesh launch URL",
 		}
 	}
 	if stored, err := listSnapshots(ctx, q, module); err != nil || len(stored) > 0 {
@@ -186,9 +180,6 @@ func checkSnapshot(archive io.Reader, in api.SnapshotPart) (*schema.Module, erro
 
 // listSnapshots returns the watched snapshot of one module, or of all if module is empty.
 func listSnapshots(ctx context.Context, q inventory.Queryer, module string) ([]api.Snapshot, error) {
-	if supported, err := hasTable(ctx, q, snapshotsTable); err != nil || !supported {
-		return []api.Snapshot{}, err
-	}
 	return store.Rows(ctx, q, pgx.RowToStructByPos[api.Snapshot], "list the snapshots", `
 SELECT module, url, origin, digest, stored_by, stored_at, '', NULL::jsonb FROM catalogue.snapshots s
 JOIN catalogue.repositories r ON NOT r.removed AND r.parent_id IS NULL AND r.url LIKE '%' || $2 || s.module || '.git'
@@ -198,8 +189,8 @@ WHERE $1 IN ('', module) ORDER BY module`, module, strings.ReplaceAll(upload.Pat
 // deleteSnapshot deletes the files of a repository that is no longer watched, if it is a snapshot.
 func deleteSnapshot(ctx context.Context, tx pgx.Tx, url string) error {
 	module := upload.ModuleOf(url)
-	if supported, err := hasTable(ctx, tx, snapshotsTable); err != nil || !supported || module == "" {
-		return err
+	if module == "" {
+		return nil
 	}
 	if watched, err := listSnapshots(ctx, tx, module); err != nil || len(watched) > 0 { // under another URL
 		return err

@@ -27,7 +27,7 @@ func ExportSource(ctx context.Context, q inventory.Queryer, module, commit strin
 		out.Snapshot, err = exportSnapshot(ctx, q, module, commit)
 		return out, err
 	}
-	err = q.QueryRow(ctx, `SELECT url, ref, watch FROM catalogue.repositories r WHERE url = $1 AND to_jsonb(r)->>'parent_id' IS NULL`, source.URL).
+	err = q.QueryRow(ctx, `SELECT url, ref, watch FROM catalogue.repositories r WHERE url = $1 AND parent_id IS NULL`, source.URL).
 		Scan(&out.URL, &out.Ref, &out.Watch)
 	if errors.Is(err, pgx.ErrNoRows) { // an environment
 		return out, nil
@@ -41,14 +41,7 @@ func ExportSource(ctx context.Context, q inventory.Queryer, module, commit strin
 
 // exportSnapshot falls back to the newest snapshot, which is the only one that earlier releases retained.
 func exportSnapshot(ctx context.Context, q inventory.Queryer, module, commit string) (s moduleversion.Snapshot, _ error) {
-	supported, err := hasTable(ctx, q, snapshotVersionsTable)
-	if err != nil {
-		return s, err
-	}
-	if !supported {
-		return s, nil
-	}
-	err = q.QueryRow(ctx, `
+	err := q.QueryRow(ctx, `
 SELECT commit, digest, origin, stored_by, stored_at, checkout FROM catalogue.snapshot_versions WHERE (module, commit) = ($1, $2) AND retained
 UNION ALL SELECT '', digest, origin, stored_by, stored_at, NULL FROM catalogue.snapshots WHERE module = $1 ORDER BY 1 DESC LIMIT 1`, module, commit).
 		Scan(&s.Commit, &s.Digest, &s.Origin, &s.By, &s.Stored, (*[]byte)(&s.Checkout))
@@ -88,13 +81,6 @@ func ImportSource(ctx context.Context, tx pgx.Tx, module string, source moduleve
 }
 
 func importSnapshot(ctx context.Context, tx pgx.Tx, module string, s moduleversion.Snapshot, archive io.Reader) error {
-	var supported bool
-	if err := tx.QueryRow(ctx, `SELECT to_regproc('catalogue.request_restore_snapshot') IS NOT NULL`).Scan(&supported); err != nil {
-		return fmt.Errorf("check the catalogue's version: %w", err)
-	}
-	if !supported {
-		return &api.Error{Code: api.CodeUnsupported, Message: "the catalogue is too old to restore a snapshot", Remedy: "mesh deploy catalogue"}
-	}
 	url, err := snapshotURL(ctx, tx, module)
 	if err != nil {
 		return err

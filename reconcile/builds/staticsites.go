@@ -15,9 +15,6 @@ func waitsForStaticServer(ctx context.Context, q inventory.Queryer, id string) (
 	if build, err := ActiveBuild(ctx, q, schema.IngressModule); err != nil || build == "" || build == id {
 		return false, err
 	}
-	if ready, err := hasTable(ctx, q, sourcesTable); err != nil || !ready {
-		return false, err
-	}
 	return store.Value[bool](ctx, q, "check whether build "+id+" is of a static site", `
 SELECT EXISTS (SELECT FROM mesh.builds b JOIN catalogue.sources s ON s.module = b.module AND s.holder, jsonb_each(s.document->'artifacts') artifact
   WHERE b.id = $1 AND artifact.value->>'language' = $2)`, id, buildrules.Static)

@@ -13,17 +13,11 @@ import (
 
 // SelectRepository implements [ports.Builds].
 func (port) SelectRepository(ctx context.Context, q inventory.Queryer, requested string) (string, error) {
-	ready, err := hasTable(ctx, q, meshFilesTable)
-	if err != nil {
-		return "", err
-	}
 	var all, deciding, others []string
-	if ready {
-		err = q.QueryRow(ctx, `
+	err := q.QueryRow(ctx, `
 SELECT array_agg(url), array_agg(url) FILTER (WHERE decides),
   array_agg(url) FILTER (WHERE id NOT IN (SELECT repository_id FROM catalogue.sources WHERE module = 'controller' AND holder))
-FROM catalogue.repositories r WHERE NOT removed AND to_jsonb(r)->>'parent_id' IS NULL`).Scan(&all, &deciding, &others)
-	}
+FROM catalogue.repositories r WHERE NOT removed AND parent_id IS NULL`).Scan(&all, &deciding, &others)
 	if err != nil {
 		return "", fmt.Errorf("list watched repositories: %w", err)
 	}

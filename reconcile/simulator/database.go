@@ -5,6 +5,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -13,8 +14,10 @@ import (
 // templates holds a migrated database for each list of migrations, because migrating takes longer than many tests.
 var templates sync.Map
 
-// migratedDatabase returns the URL of a new database for a configuration. It is empty if a migration is a function, whose
-// effect may differ between tests.
+var catalogueOnly = testenv.Migrated(catalogue.Migrate)
+
+// migratedDatabase returns the URL of a new database for a configuration. It has only the catalogue's tables if a migration is
+// a function, whose effect may differ between tests.
 func migratedDatabase(t testing.TB, config extension.Config) string {
 	t.Helper()
 	host, err := extension.New(config)
@@ -24,11 +27,14 @@ func migratedDatabase(t testing.TB, config extension.Config) string {
 	var key string
 	for _, migration := range host.Migrations() {
 		if migration.Func != nil {
-			return testenv.Database(t)
+			return catalogueOnly.Database(t)
 		}
 		key += migration.Checksum()
 	}
 	template, _ := templates.LoadOrStore(key, testenv.Migrated(func(ctx context.Context, pool *store.Pool) error {
+		if err := catalogue.Migrate(ctx, pool); err != nil {
+			return err
+		}
 		return store.Migrate(ctx, pool, extension.Schema, host.Migrations())
 	}))
 	return template.(*testenv.Template).Database(t)

@@ -41,7 +41,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/secrets", "current_configs databases"},
 	{"reconcile/capacity", "cordoned_nodes mesh_tenant_states node_health"},
 	{"reconcile/builds", `refused_messages catalogue.commits catalogue.generated_files catalogue.hooks catalogue.instances catalogue.mesh_files
-		catalogue.git_servers catalogue.recipients catalogue.sealed catalogue.secrets catalogue.snapshots catalogue.snapshot_versions`},
+		catalogue.recipients catalogue.sealed catalogue.secrets catalogue.snapshots catalogue.snapshot_versions`},
 	{"reconcile/delivery", "cordoned_nodes placed_manifests restores routes"},
 	{"reconcile/internal/release/replicas", "node_state replicas suspended_nodes"},
 	{"reconcile/dispatch", ""},

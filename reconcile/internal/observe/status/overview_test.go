@@ -171,16 +171,6 @@ func TestModuleDetailAndResources(t *testing.T) {
 	wantError(t, err, api.CodeNotFound, "there is no module x")
 }
 
-func TestOverviewWorksWithOlderCatalogue(t *testing.T) {
-	t.Parallel()
-	m := reconciletest.Seeded(t, 1, 1)
-	execSQL(m, `DROP TABLE catalogue.commits`)
-	got := *reconciletest.Do(m, api.ModuleOverview, api.ModuleOverviewIn{}).Modules[0].Commit
-	if want := (api.Commit{Hash: reconciletest.Hex40("app-00002")}); got != want {
-		t.Errorf("commit = %+v, want %+v", got, want)
-	}
-}
-
 func TestHistoriesArePagedWithoutGaps(t *testing.T) {
 	t.Parallel()
 	m := reconciletest.Seeded(t, 3, 4)

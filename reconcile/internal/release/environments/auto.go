@@ -40,9 +40,6 @@ WHERE NOT r.removed AND effective.mode IN ('build', 'deploy') ORDER BY r.rule_id
 
 // loadSources also reports whether any policy is set, even if it covers no module yet.
 func loadSources(ctx context.Context, q extension.Queryer) (sources []source, hasPolicy bool, _ error) {
-	if supported, err := inventory.SupportsEnvironments(ctx, q); err != nil || !supported {
-		return nil, false, err
-	}
 	err := q.QueryRow(ctx, `SELECT EXISTS (SELECT FROM catalogue.repositories WHERE auto IN ('build', 'deploy'))`).Scan(&hasPolicy)
 	if err != nil || !hasPolicy {
 		return nil, false, err

@@ -137,13 +137,6 @@ func unreadError(r commitRun, cause, remedy string) error {
 }
 
 func (c *commitReader) requestEarlier(ctx context.Context, r commitRun) error {
-	var supported bool
-	if err := r.Store.QueryRow(ctx, `SELECT to_regproc('catalogue.request_read_commit') IS NOT NULL`).Scan(&supported); err != nil {
-		return fmt.Errorf("check the catalogue's version: %w", err)
-	}
-	if !supported {
-		return oldCatalogueError(r)
-	}
 	err := r.commit(ctx, func(tx pgx.Tx) error {
 		c.Requested = r.Clock.Now()
 		return tx.QueryRow(ctx, `SELECT catalogue.request_read_commit($1, $2), `+positionSQL, r.Request.Repository, r.Request.Commit).

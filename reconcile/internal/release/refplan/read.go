@@ -49,13 +49,6 @@ type Read struct {
 // StartRead asks the catalogue to read a ref, and to report the modules in the directories even if they are unchanged.
 func StartRead(ctx context.Context, q extension.Queryer, url, ref string, directories []string) (Read, error) {
 	read := Read{URL: url, Ref: ref}
-	var supported bool
-	if err := q.QueryRow(ctx, `SELECT to_regclass('catalogue.ref_reads') IS NOT NULL`).Scan(&supported); err != nil {
-		return read, fmt.Errorf("check the catalogue's version: %w", err)
-	}
-	if !supported {
-		return read, &api.Error{Code: api.CodeUnsupported, Message: "the catalogue is too old to plan a ref", Remedy: "see docs/operations/upgrade.md"}
-	}
 	if err := q.QueryRow(ctx, `SELECT catalogue.request_read_ref($1, $2, $3)`, url, ref, directories).Scan(&read.ID); err != nil {
 		return read, fmt.Errorf("ask the catalogue to read %s: %w", ref, err)
 	}

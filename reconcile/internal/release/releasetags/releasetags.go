@@ -13,22 +13,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// hasReleaseTags reports whether the catalogue is new enough to follow patterns.
-func hasReleaseTags(ctx context.Context, q extension.Queryer) (exists bool, _ error) {
-	return store.Value[bool](ctx, q, "look for the catalogue's release tags", `
-SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-  WHERE (n.nspname, c.relname) = ('catalogue', 'release_tags') AND has_table_privilege(c.oid, 'SELECT'))`)
-}
-
 // DescribeStepDown returns a text such as "v1.10.1 to v1.10.0" if going from one source to the other is a step down, or else "".
 func DescribeStepDown(ctx context.Context, q extension.Queryer, from, to schema.Source) (text string, _ error) {
-	supported, err := hasReleaseTags(ctx, q)
-	if err != nil {
-		return "", err
-	}
-	if !supported {
-		return "", nil
-	}
 	return store.Value[string](ctx, q, "compare the release tags of "+to.Repository, `
 SELECT coalesce(min(higher.tag || ' to ' || lower.tag), '') FROM catalogue.repositories r
 LEFT JOIN catalogue.repositories parent ON parent.id = r.parent_id
@@ -40,14 +26,7 @@ WHERE coalesce(parent.url, r.url) = $1 AND r.environment = $2 AND higher.version
 
 // CommitsAboveWatchedTag returns, by module, the commits of the higher tags that its repository has followed before.
 func CommitsAboveWatchedTag(ctx context.Context, q extension.Queryer) (map[string][]string, error) {
-	supported, err := hasReleaseTags(ctx, q)
-	if err != nil {
-		return nil, err
-	}
 	commits := map[string][]string{}
-	if !supported {
-		return commits, nil
-	}
 	rows, err := q.Query(ctx, `
 SELECT s.module, higher.commit FROM catalogue.repositories r
 JOIN catalogue.release_tags watched ON (watched.repository_id, watched.commit) = (r.id, r.commit)
