@@ -10,8 +10,13 @@ import (
 	"testing"
 
 	"github.com/google/go-containerregistry/pkg/name"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
 	"github.com/google/go-containerregistry/pkg/v1/layout"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/google/go-containerregistry/pkg/v1/static"
+	"github.com/google/go-containerregistry/pkg/v1/types"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/registry"
@@ -22,13 +27,8 @@ import (
 // are separate processes. The baseline is sha256sum of the layer.
 func BenchmarkMirror1GBImage(b *testing.B) {
 	dir := b.TempDir()
-	image, err := registry.Normalise(writeDockerSaveArchive(b, 100, 1<<30), dir, nil)
-	if err != nil {
-		b.Fatal(err)
-	}
 	outside := testenv.StartDockerRegistry(b, testenv.RegistryConfig{})
-	reference := outside.Address + "/library/large@" + image.Digest
-	pushInsecure(b, dir, reference)
+	reference := pushZeroImage(b, dir, outside.Address+"/library/large", 1<<30)
 	layers, err := filepath.Glob(filepath.Join(dir, "blobs/sha256/*"))
 	if err != nil {
 		b.Fatal(err)
@@ -70,26 +70,25 @@ func mirrorInChildProcess(args ...string) error {
 	return err
 }
 
-// pushInsecure pushes a layout's image to a registry without TLS.
-func pushInsecure(t testing.TB, dir, reference string) {
+// pushZeroImage writes an image with one layer of zeros to an OCI layout in dir, and to a repository without TLS. It returns the
+// image's reference.
+func pushZeroImage(t testing.TB, dir, repository string, size int) string {
 	t.Helper()
-	to, err := name.NewDigest(reference, name.Insecure)
-	if err != nil {
-		t.Fatal(err)
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
-	index, err := layout.ImageIndexFromPath(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	manifest, err := index.IndexManifest()
-	if err != nil {
-		t.Fatal(err)
-	}
-	image, err := index.Image(manifest.Manifests[0].Digest)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := remote.Write(to, image); err != nil {
-		t.Fatal(err)
-	}
+	image, err := mutate.ConfigFile(mutate.MediaType(empty.Image, types.OCIManifestSchema1), &v1.ConfigFile{OS: "linux", Architecture: "amd64"})
+	must(err)
+	image, err = mutate.AppendLayers(image, static.NewLayer(make([]byte, size), types.OCIUncompressedLayer))
+	must(err)
+	must(layout.Path(dir).WriteImage(image))
+	digest, err := image.Digest()
+	must(err)
+	to, err := name.NewDigest(repository+"@"+digest.String(), name.Insecure)
+	must(err)
+	must(remote.Write(to, image))
+	return to.String()
 }

@@ -274,6 +274,12 @@ func copyToFileAndClose(name string, body io.ReadCloser) error {
 	return f.Close()
 }
 
+// BuilderLabel names the builder that created a container, volume or image in Docker or Podman.
+const BuilderLabel = "mesh.builder"
+
+// buildahLabel is on every image that Podman built.
+const buildahLabel = "io.buildah.version"
+
 // withoutEngineMetadata removes the fields and labels that container engines add to an image config.
 func withoutEngineMetadata(config v1.Config) v1.Config {
 	config.Hostname, config.Domainname, config.Image, config.ArgsEscaped = "", "", "", false

@@ -11,7 +11,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.RunChildIfRequested(map[string]func(args ...string) error{"normalise": normaliseInChildProcess, "mirror": mirrorInChildProcess})
+	testenv.RunChildIfRequested(map[string]func(args ...string) error{"mirror": mirrorInChildProcess})
 	testenv.Run(m, registrytest.Leaks())
 }
 

@@ -21,6 +21,13 @@ type Saved struct {
 	OnBuild []string // the image's ONBUILD instructions
 }
 
+// savedImage is one entry of manifest.json in a tar made by `docker save`.
+type savedImage struct {
+	Config   string
+	RepoTags []string
+	Layers   []string
+}
+
 // SaveImage writes an imported or external image to w as a tar for `docker load`, with the given tag. The
 // unnamed parameter is no longer used.
 //
