@@ -71,7 +71,6 @@ func (o *options) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.goProxy, "go-proxy", "", "value of GOPROXY for downloading Go dependencies")
 	f.StringToStringVar(&o.registries, "package-registry", nil, "package registry to download dependencies from, as LANGUAGE=URL; for Go, use --go-proxy")
 	f.StringSliceVar(&o.insecure, "outside-insecure", nil, "external image registries to access without TLS, such as 127.0.0.1:5001")
-	f.StringSlice("trust", nil, "deprecated and ignored: image builds always run in BuildKit's sandbox")
 	f.StringVar(&o.buildKit, "buildkit", os.Getenv("BUILDKIT_HOST"),
 		"address of buildkitd, such as unix:///run/buildkit/buildkitd.sock; required to build images")
 	f.StringVar(&o.network, "network", "off", "network access for build steps: on or off")

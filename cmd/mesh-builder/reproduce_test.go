@@ -53,8 +53,7 @@ func TestSoakIndependentBuildersProduceEqualDigests(t *testing.T) {
 		importTinyImage(t, tt.lab.registry.Client(t))
 		broker := writeCredential(t, schema.Credential{URL: first.BuilderURL(tt.name), Fingerprint: first.Fingerprint})
 		p := startBuilder(t, "run", tt.mask, tt.env, "--broker-credential", broker, "--store-credential", tt.lab.store,
-			"--work", newWorkDirWithGoCache(t, tt.cache), "--name", tt.name, "--buildkit", daemons[i],
-			"--trust", "*") // --trust is deprecated, but must still be accepted
+			"--work", newWorkDirWithGoCache(t, tt.cache), "--name", tt.name, "--buildkit", daemons[i])
 		first.Order(schema.Job{ID: "by-" + tt.name, Repository: first.repo.URL(), Path: "modules/all"})
 		var result schema.Result
 		select { // both fixtures consume the same queue, so either may receive the build result
