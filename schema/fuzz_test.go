@@ -47,3 +47,15 @@ func FuzzParseJob(f *testing.F)         { fuzzParser(f, "job") }
 func FuzzParseResult(f *testing.F)      { fuzzParser(f, "result") }
 func FuzzParseReport(f *testing.F)      { fuzzParser(f, "report") }
 func FuzzParseMesh(f *testing.F)        { fuzzParser(f, "mesh") }
+
+func FuzzExpandUndoesEscape(f *testing.F) {
+	for _, seed := range []string{"", "$", "${", "$${a}", "$$${a}${b}$", "${secret.key}"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		got, err := Expand(Escape(text), func(Reference) (string, error) { return "expanded", nil })
+		if err != nil || got != text {
+			t.Errorf("Expand(Escape(%q)) = %q, %v", text, got, err)
+		}
+	})
+}

@@ -37,16 +37,7 @@ func (n Node) unsupportedFields(resources []schema.Resource) []string {
 		}
 		return nil
 	}
-	unsupported := schema.Resource.NewFields
-	if slices.Contains(n.Capabilities, schema.CapabilityApplications) {
-		unsupported = schema.Resource.ReleaseFields
-	}
-	var fields []string
-	for _, resource := range resources {
-		fields = append(fields, unsupported(resource)...)
-	}
-	slices.Sort(fields)
-	return slices.Compact(fields)
+	return nil
 }
 
 func joinsInternalNetwork(r schema.Resource) bool {
