@@ -182,10 +182,6 @@ func addAssignedNodesToIndex(ctx context.Context, q inventory.Queryer, index *mo
 }
 
 func addCatalogueModulesToIndex(ctx context.Context, q inventory.Queryer, index *moduleIndex) error {
-	ready, err := hasTable(ctx, q, sourcesTable)
-	if err != nil || !ready {
-		return err
-	}
 	rows, err := q.Query(ctx, `
 SELECT s.module, s.holder, r.url, r.ref, CASE WHEN r.commit IS NULL THEN '' ELSE coalesce(r.head_ref, '') END,
   r.suspended, s.path, s.commit, s.tree, CASE WHEN $1 THEN s.document END, s.error, s.state, s.seen_at
@@ -266,7 +262,7 @@ func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *modul
 	var targets []string
 	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason, &targets}, func() error {
 		build := last
-		build.Failed = (outcome == string(schema.OutcomeFailed) && !lacksBase(reason) && reason != reasonOutdated) ||
+		build.Failed = (outcome == string(schema.OutcomeFailed) && !lacksBase(reason) && reason != schema.ReasonBuilderOutdated) ||
 			outcome == string(schema.OutcomeRefused)
 		m := index.getOrCreate(name)
 		m.last, m.lastTargets = &build, slices.Clone(targets)
