@@ -195,7 +195,7 @@ func checkNodesCanFollow(nodes []api.Node) error {
 	for _, node := range nodes {
 		if node.State != api.NodeApplied {
 			problems = append(problems, fmt.Errorf("node %s is %s: push it, or forget it if it is gone", node.Name, node.State))
-		} else if !slices.Contains(node.Capabilities, schema.CapabilityFailover) {
+		} else if slices.ContainsFunc(node.Reasons, func(r api.Reason) bool { return r.Code == api.ReasonHostOutdated }) {
 			problems = append(problems, fmt.Errorf("the host on node %s cannot change brokers: upgrade it", node.Name))
 		}
 	}

@@ -40,7 +40,9 @@ func TestHostsLearnWhichMachinesAreAdmitted(t *testing.T) {
 			})
 			sequence++
 			report := schema.Report{Schema: 1, Node: "n1", Epoch: 1, Sequence: sequence, Inventory: map[string]json.RawMessage{admission.InventoryKey: status}}
-			m.Transact(func(tx pgx.Tx) error { return inventory.Report(t.Context(), m.Host.Context(), tx, report) })
+			m.Transact(func(tx pgx.Tx) error {
+				return inventory.Report(t.Context(), m.Host.Context(), tx, report.WithProtocol(schema.Protocol))
+			})
 			return describe() == want
 		}, describe)
 	}

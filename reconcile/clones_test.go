@@ -36,7 +36,9 @@ func (s *hostSession) sendReport(version string) {
 		Agent:     schema.Agent{Version: version, Schema: 1, Platform: "linux/amd64"},
 		Inventory: map[string]json.RawMessage{schema.InventoryMachine: text},
 	}
-	s.m.Transact(func(tx pgx.Tx) error { return inventory.Report(s.m.t.Context(), s.m.Host.Context(), tx, report) })
+	s.m.Transact(func(tx pgx.Tx) error {
+		return inventory.Report(s.m.t.Context(), s.m.Host.Context(), tx, report.WithProtocol(schema.Protocol))
+	})
 }
 
 // clonedMessage returns the node's "Cloned" status message, or "" if it has none. That status means that

@@ -17,7 +17,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // enqueueCommand queues a command through the Commands interface that extensions use.
@@ -249,7 +248,7 @@ func TestLongAcceptedCommandTimesOut(t *testing.T) {
 
 func TestAttestedCommandRequiresNodeSignature(t *testing.T) {
 	m := newMesh(t)
-	signs, other, old := m.Join("n1", schema.CapabilitySignedAnswers), m.Join("n2"), m.Join("n3")
+	signs, other := m.Join("n1"), m.Join("n2")
 	enqueueExec := func(n *reconciletest.Machine) string {
 		id, err := enqueueCommand(m, extension.Command{
 			Node: n.Name, Kind: command.Exec.Name, Payload: command.ExecIn{Resource: "m/c", Command: []string{"date"}}, NotAfter: time.Now().Add(time.Hour),
@@ -292,9 +291,4 @@ func TestAttestedCommandRequiresNodeSignature(t *testing.T) {
 	}
 	answer(signs, done, func(body []byte) []byte { return command.Attest(signs.Identity, "n1", body) })
 	waitUntil(t, "the signed response is accepted", func() bool { return commandState(m, id) == command.StateSucceeded })
-
-	// An unsigned response must be accepted from an older host, which cannot sign.
-	id = enqueueExec(old)
-	answer(old, command.Answer{ID: id, State: command.StateSucceeded}, nil)
-	waitUntil(t, "the old host's unsigned response is accepted", func() bool { return commandState(m, id) == command.StateSucceeded })
 }

@@ -34,7 +34,6 @@ func meshWithDatabase(t *testing.T, postgres schema.Manifest) (*mesh, *fakeHost)
 	d := n.nextDeclaration()
 	n.Report(func(r *schema.Report) {
 		reconciletest.Applied(r, d)
-		r.Capabilities = []string{schema.CapabilityReleases}
 	})
 	waitUntil(t, "the report is stored", func() bool { return m.Node("n1").Applied == d.Generation })
 	return m, n

@@ -22,7 +22,9 @@ func TestDoctorAndInvitationsPrintFirewallRules(t *testing.T) {
 	fixesAfter := func(status string) (fixes string) {
 		sequence++
 		report := schema.Report{Schema: 1, Node: "n1", Epoch: 1, Sequence: sequence, Inventory: map[string]json.RawMessage{firewall.InventoryKey: []byte(status)}}
-		m.Transact(func(tx pgx.Tx) error { return inventory.Report(t.Context(), m.Host.Context(), tx, report) })
+		m.Transact(func(tx pgx.Tx) error {
+			return inventory.Report(t.Context(), m.Host.Context(), tx, report.WithProtocol(schema.Protocol))
+		})
 		for _, finding := range mustCall(m, api.SystemSelfCheck, api.None{}).Findings {
 			if strings.HasPrefix(finding.Check, "firewall.") {
 				fixes += finding.Fix

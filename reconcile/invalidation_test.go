@@ -373,7 +373,7 @@ SELECT coalesce(max(sequence), 0) + 1, (SELECT coalesce(max(generation), 0) FROM
 				return err
 			}
 			report.Seen = report.Applied
-			err := inventory.Report(c.t.Context(), c.Host.Context(), tx, report)
+			err := inventory.Report(c.t.Context(), c.Host.Context(), tx, report.WithProtocol(schema.Protocol))
 			if err != nil && strings.Contains(err.Error(), "no such node") {
 				return &api.Error{Code: api.CodeNotFound, Message: err.Error()}
 			}

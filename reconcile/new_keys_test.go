@@ -75,7 +75,7 @@ func shopManifest(version string) schema.Manifest {
 }
 
 func (m keyedMesh) addKeyedHost(name string) *keyedHost {
-	return &keyedHost{fakeHost: m.addNode(name, newkeys.Capability, schema.CapabilityApplications), trusted: m.publicKey()}
+	return &keyedHost{fakeHost: m.addNode(name), trusted: m.publicKey()}
 }
 
 func (m keyedMesh) publicKey() ed25519.PublicKey {
@@ -140,7 +140,6 @@ func (h *keyedHost) apply() {
 	h.applied = *d
 	h.Report(func(r *schema.Report) {
 		reconciletest.Applied(r, *d)
-		r.Capabilities = []string{newkeys.Capability, schema.CapabilityApplications}
 	})
 }
 
@@ -422,7 +421,8 @@ func TestNewKeysChangeNothingWhenRefused(t *testing.T) {
 	m.planAndPush("n1")
 	wantRefusal(next, "the release of shop")
 
-	m.n2.Report(func(r *schema.Report) { reconciletest.Applied(r, m.n2.applied) }) // as a host of an earlier release
+	m.n2.Protocol = 0
+	m.n2.Report(func(r *schema.Report) { reconciletest.Applied(r, m.n2.applied) })
 	waitUntil(t, "the report is stored", func() bool { return len(m.status().Obstacles) > 0 })
-	wantRefusal(next, "mesh-host on n2 would no longer recognise its containers")
+	wantRefusal(next, "mesh-host on n2 is from an earlier release")
 }

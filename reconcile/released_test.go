@@ -23,6 +23,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -40,6 +41,8 @@ func TestDatabaseOfEachReleaseKeepsItsExportAndSecrets(t *testing.T) {
 			}
 		}
 
+		_, err := m.Pool.Exec(t.Context(), `UPDATE mesh.nodes SET protocol = $1`, schema.Protocol) // an outdated host would keep its secrets anyway
+		failOn(t, err)
 		m.Recompose(released.Node)
 		mustCall(m, api.DeliveryPlan, api.PlanIn{Nodes: []string{released.Node}}) // waits for the composition
 		composed, blocked, err := delivery.Composed(t.Context(), m.Pool, released.Node)
@@ -57,6 +60,22 @@ func TestDatabaseOfEachReleaseKeepsItsExportAndSecrets(t *testing.T) {
 		for name, want := range before {
 			if got := secrets[name]; got != want {
 				t.Errorf("secret %s = %q, want %q", name, got, want)
+			}
+		}
+	})
+}
+
+func TestHostOfEachReleaseIsOutdatedAndKeepsItsApplications(t *testing.T) {
+	t.Parallel()
+	released.Each(t, 1, func(t *testing.T, data released.Data) {
+		m := openReleasedDatabase(t, data)
+		if node := m.Node(released.Node); !isOutdated(node) {
+			t.Errorf("reasons = %+v, want HostOutdated", node.Reasons)
+		}
+		m.Recompose(released.Node)
+		for _, change := range mustCall(m, api.DeliveryPlan, api.PlanIn{Nodes: []string{released.Node}}).Nodes[0].Changes {
+			if change.Type != "section" && !slices.Contains(compose.UpgradeModules, schema.ModuleOf(change.Resource)) { // the registry is another
+				t.Errorf("the plan has %+v, want only the upgrade", change)
 			}
 		}
 	})

@@ -15,7 +15,7 @@ import (
 
 func TestDatabaseURLReachesTheEnvironmentSealed(t *testing.T) {
 	m := newMesh(t)
-	n := m.addNode("n1", schema.CapabilityApplications)
+	n := m.addNode("n1")
 	n.consumeDeclarations()
 	m.recordBuilds(provider, newManifest("web", "1", func(web *schema.Manifest) {
 		web.Requires = []schema.Requirement{{Name: "postgresql"}}

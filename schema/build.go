@@ -321,9 +321,6 @@ const InventoryImages = "images"
 // CapabilityContainers is reported by a host while its container engine is reachable.
 const CapabilityContainers = "container-runtime"
 
-// CapabilitySignedAnswers is reported by a host that signs its command responses.
-const CapabilitySignedAnswers = "signed-answers"
-
 // CapabilityTunnel is reported by a host that has the privileges and system support to create a network
 // tunnel.
 const CapabilityTunnel = "tunnel"

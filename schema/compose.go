@@ -8,9 +8,6 @@ import (
 	"strings"
 )
 
-// CapabilityCommandSecrets means that a host supports [Resource.ExpandCommand].
-const CapabilityCommandSecrets = "command-secrets"
-
 // Compose names the Docker Compose project that defines a module's containers. It is expanded at every commit.
 type Compose struct {
 	Files     []string                `json:"files"`               // relative to the module, merged in order

@@ -1,14 +1,5 @@
 package schema
 
-// CapabilityApplications means that a host supports the newer resource fields, such as "files" and
-// "run-once". These were added after Mesh's first release. [Resource.NewFields] lists the ones that a
-// resource uses.
-const CapabilityApplications = "applications"
-
-// CapabilityReleases means that a host supports routes, jobs and the other fields that
-// [Resource.ReleaseFields] lists.
-const CapabilityReleases = "releases"
-
 // EnvFileCompose is the "env-file-format" value that parses env files as Docker Compose does, with quotes,
 // comments and interpolation.
 const EnvFileCompose = "compose"

@@ -9,10 +9,6 @@ import (
 	"strings"
 )
 
-// CapabilityExtraDatabases means that a host expands the references for which [Reference.IsDerived] is true, and that its backups
-// cover extra databases and ICU collations.
-const CapabilityExtraDatabases = "extra-databases"
-
 // The keys of [Grant.Wishes] that a provider must opt in to; see [AcceptsWish].
 const (
 	WishDatabases      = "databases"       // the short names of extra databases, separated by commas
@@ -52,11 +48,6 @@ func (r Reference) ExtraDatabase() string {
 		return extra
 	}
 	return ""
-}
-
-// IsDerived reports whether the reference is to an extra database, or to another form of a provision's URL.
-func (r Reference) IsDerived() bool {
-	return r.ExtraDatabase() != "" || (r.Kind == RefProvision && strings.HasSuffix(r.Field, "-url"))
 }
 
 var otherURLReference = regexp.MustCompile(`[^$]\$\{provision\.[^}]*-url\}`)

@@ -20,7 +20,7 @@ type Declaration struct {
 	Signature  []byte            `json:"signature,omitempty"`
 	// Retries maps a module to the last generation that asked to retry it. A host leaves a module rolled back
 	// until its resources or its entry change. If Retries is nil, every generation retries every module. The
-	// field is not part of Hash, and requires [CapabilityReleases].
+	// field is not part of Hash.
 	Retries map[string]int64 `json:"retries,omitzero"`
 }
 

@@ -5,9 +5,6 @@ import (
 	"strings"
 )
 
-// CapabilityFailover means that a host follows [ConfigBroker], and uses every address of a broker or registry.
-const CapabilityFailover = "failover"
-
 // SystemCA, in place of a CA certificate, selects the public CAs that the machine trusts.
 const SystemCA = "system"
 

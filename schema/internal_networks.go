@@ -6,9 +6,6 @@ import "strings"
 // internal network never shares its containers with an open one.
 const InternalNetworkSuffix = ":internal"
 
-// CapabilityInternalNetworks means that a host isolates the networks with [InternalNetworkSuffix].
-const CapabilityInternalNetworks = "internal-networks"
-
 // IsInternalNetwork reports whether an entry of [Resource.Networks] names an internal network.
 func IsInternalNetwork(name string) bool { return strings.HasSuffix(name, InternalNetworkSuffix) }
 

@@ -3,10 +3,6 @@ package schema
 import "encoding/json"
 
 const (
-	// CapabilityWrittenFiles is reported by a host that finds data outside mounts, and honours [LabelPaths].
-	CapabilityWrittenFiles = "written-files"
-	// CapabilitySharedPaths is reported by a host that honours [PathRules.Shared].
-	CapabilitySharedPaths = "shared-paths"
 	// LabelPaths is the label of a declared container or job that holds its [PathRules] as JSON.
 	LabelPaths = "mesh.paths"
 )

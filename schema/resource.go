@@ -41,7 +41,7 @@ type Resource struct {
 	Digest string `json:"digest,omitempty"` // for archives: sha256:<hex> of the uncompressed tar
 	Strip  int    `json:"strip,omitempty"`  // for archives: number of leading path components to remove
 	// SyncTo is a persistent directory that the host copies the archive's files into. Files that containers
-	// have written there are kept. Only hosts that report [CapabilityApplications] support this field.
+	// have written there are kept.
 	SyncTo string `json:"sync-to,omitempty"`
 
 	Image        string            `json:"image,omitempty"` // for containers: registry.mesh/<repository>@sha256:<hex>
@@ -64,7 +64,6 @@ type Resource struct {
 	Health       *Health           `json:"health,omitempty"`       // for containers and services
 	Labels       map[string]string `json:"labels,omitempty"`
 
-	// The following container fields work only on nodes that report [CapabilityApplications].
 	Files            []ContainerFile   `json:"files,omitempty"`
 	EnvFileFormat    string            `json:"env-file-format,omitempty"` // [EnvFileCompose], or empty to read env file values literally
 	RunOnce          bool              `json:"run-once,omitempty"`        // run to completion; dependent resources wait for exit code 0
@@ -87,11 +86,9 @@ type Resource struct {
 	// set only in declarations. The host expands ${…} references in Env and Files only if Secrets has
 	// entries.
 	Secrets map[string]Sealed `json:"secrets,omitempty"`
-	// ExpandCommand makes the host expand the references in [Resource.Commands] too. It is set only in declarations, for nodes
-	// that report [CapabilityCommandSecrets].
+	// ExpandCommand makes the host expand the references in [Resource.Commands] too. It is set only in declarations.
 	ExpandCommand bool `json:"expand-command,omitempty"`
 
-	// The following fields work only on nodes that report [CapabilityReleases].
 	Routes   []Route `json:"routes,omitempty"`    // for containers
 	When     string  `json:"when,omitempty"`      // for jobs: [WhenRelease] or empty
 	Schedule string  `json:"schedule,omitempty"`  // for jobs: a cron expression

@@ -17,12 +17,6 @@ import (
 // ProtocolH2C is the [Route.Protocol] of a container that speaks HTTP/2 without TLS, as gRPC servers do.
 const ProtocolH2C = "h2c"
 
-// CapabilityPasswords means that a host passes [Route.PasswordID] and the passwords on to the ingress.
-const CapabilityPasswords = "route-passwords"
-
-// CapabilityRouteConditions means that a host passes address lists, forward authentications and [Route.ResponseTimeout] on to the ingress.
-const CapabilityRouteConditions = "route-conditions"
-
 // Route tells the ingress to forward requests for Host and Path to a container's Port, or to redirect them.
 type Route struct {
 	Host      string `json:"host,omitempty"` // empty in a module for its default name
@@ -31,8 +25,7 @@ type Route struct {
 	StripPath bool   `json:"strip-path,omitempty"`
 	Protocol  string `json:"protocol,omitempty"` // "http" (default) or [ProtocolH2C]
 	Redirect  string `json:"redirect,omitempty"` // URL to which the request's path and query are appended
-	// PasswordID names the password and conditions that the ingress requires, joined by "+". The controller sets it, for nodes that
-	// report [CapabilityPasswords].
+	// PasswordID names the password and conditions that the ingress requires, joined by "+". The controller sets it.
 	PasswordID string `json:"password-id,omitempty"`
 	// ResponseTimeout is how many seconds the container may take to start a response. 0 selects the ingress's default.
 	ResponseTimeout int `json:"response-timeout,omitempty"`

@@ -8,7 +8,7 @@ const TypeVM = "vm"
 
 // Capabilities of nodes that can run virtual machines.
 const (
-	CapabilityVMs = "virtual-machines" // the host is new enough
+	CapabilityVMs = "virtual-machines" // the node has a container engine, and is amd64
 	CapabilityKVM = "kvm"              // the node has hardware virtualisation
 )
 

@@ -74,7 +74,7 @@ func (c comparison) compareScans(b *testing.B) {
 	reportCounts(b, "", before, after)
 }
 
-// compareLarge has no scans for written files, because the last release cannot finish those.
+// compareLarge spares the baseline the scans for written files, because it cannot finish those.
 func (c comparison) compareLarge(b *testing.B) {
 	c.hosts.scans.Store(false)
 	small := c.measureSmall(b)

@@ -29,7 +29,7 @@ type hosts struct {
 	conn    *bus.Conn // the administrator's
 	all     []*host
 	running sync.WaitGroup
-	scans   atomic.Bool // the hosts offer to scan for written files
+	scans   atomic.Bool // the baseline scans for written files; this checkout always does
 }
 
 func newHosts(b *testing.B) *hosts {
@@ -133,12 +133,12 @@ func (h *host) send(ctx context.Context, report schema.Report) error {
 	defer h.mu.Unlock()
 	h.sequence++
 	report.Schema, report.Node, report.Epoch, report.Sequence = 1, h.name, 1, h.sequence
-	report.Capabilities = []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
+	report.Capabilities = []string{schema.CapabilityContainers, "applications", "releases"} // only the baseline reads the strings
 	if h.scans.Load() {
-		report.Capabilities = append(report.Capabilities, schema.CapabilityWrittenFiles, nodeScanCapability)
+		report.Capabilities = append(report.Capabilities, "written-files", "node-scans")
 	}
 	report.Agent = schema.Agent{Version: "test", Schema: 1, Clock: time.Now().UTC(), Platform: "linux/amd64"}
-	body, err := schema.Encode(report)
+	body, err := schema.Encode(report.WithProtocol(schema.Protocol))
 	if err != nil {
 		return err
 	}

@@ -10,9 +10,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// nodeScanCapability is that of the controller's internal package nodescan.
-const nodeScanCapability = "node-scans"
-
 // All simulated hosts share one key.
 var publicIdentity, privateIdentity, _ = ed25519.GenerateKey(nil)
 

@@ -32,7 +32,7 @@ func withStorage(m *schema.Manifest, container int, name, target string, readOnl
 
 // startStoringHost plays a host that applies every declaration, and reports its modules and further inventory.
 func (m *mesh) startStoringHost(node string, inventory map[string]any) *reconciletest.Machine {
-	capabilities := []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
+	capabilities := []string{schema.CapabilityContainers}
 	n := m.Join(node, capabilities...)
 	n.Listen(func(d schema.Declaration) {
 		n.Report(func(r *schema.Report) {

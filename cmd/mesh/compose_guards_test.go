@@ -8,7 +8,7 @@ import (
 )
 
 func TestGuardedComposeRouteIsDeployedOnlyWithAProtection(t *testing.T) {
-	m := newGitMesh(t, schema.CapabilityPasswords)
+	m := newGitMesh(t)
 	m.Hold(builtResult(schema.IngressModule, "1", func(manifest *schema.Manifest) {
 		manifest.Provides = []schema.Provision{{Name: schema.IngressProvision, Scope: "node"}}
 		manifest.Resources = []schema.Resource{{ID: "server", Type: schema.TypeService, Exec: "/mesh-ingress"}}

@@ -248,7 +248,7 @@ func TestDeployAllLeavesRollbacksAndSuspensions(t *testing.T) {
 }
 
 func TestDeployAllWarnsOfARouteThatItOpens(t *testing.T) {
-	m := &commitMesh{gitMesh: newGitMesh(t, schema.CapabilityPasswords, schema.CapabilityRouteConditions), themes: map[string]string{"shop": "1"}}
+	m := &commitMesh{gitMesh: newGitMesh(t), themes: map[string]string{"shop": "1"}}
 	m.Hold(builtResult(schema.IngressModule, "1", func(manifest *schema.Manifest) {
 		manifest.Provides = []schema.Provision{{Name: schema.IngressProvision, Scope: "node"}}
 		manifest.Resources = []schema.Resource{{ID: "server", Type: schema.TypeService, Exec: "/mesh-ingress"}}

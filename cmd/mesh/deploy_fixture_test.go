@@ -45,7 +45,7 @@ func newShopMesh(t *testing.T) *shopMesh {
 	return m
 }
 
-var shopHostCapabilities = []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
+var shopHostCapabilities = []string{schema.CapabilityContainers}
 
 func (m *shopMesh) apply(node *reconciletest.Machine, d schema.Declaration) {
 	m.mu.Lock()

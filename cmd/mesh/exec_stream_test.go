@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -252,22 +251,6 @@ func (c *hostFixture) testFallback(t *testing.T) {
 	})).with(func(file *apiclient.ContextFile) { file.Token = c.file.Token })
 	wantBounded(old)
 	wantNoTerminal(old, exitFailed, "the controller does not support streams", "upgrade the mesh")
-
-	// An old host lacks the capability. The real host's next report would restore it, so its process is paused.
-	syscall.Kill(c.hostPID(), syscall.SIGSTOP)
-	defer syscall.Kill(c.hostPID(), syscall.SIGCONT)
-	setCapabilities := func(capabilities []string) {
-		if _, err := c.Pool.Exec(t.Context(), `UPDATE mesh.nodes SET capabilities = $1`, capabilities); err != nil {
-			t.Fatal(err)
-		}
-	}
-	capabilities := c.Node("n2").Capabilities
-	reconciletest.Until(t, "the host appears old", func() bool { // a report may still be in transit
-		setCapabilities(slices.DeleteFunc(slices.Clone(capabilities), func(name string) bool { return name == command.CapabilityStreams }))
-		return strings.Contains(c.as(t).run("port-forward", "app", "0:80", "--timeout", "2s").stderr, "upgrade mesh-host on n2")
-	})
-	setCapabilities(capabilities)
-	syscall.Kill(c.hostPID(), syscall.SIGCONT)
 
 	finished := decodeOutput[api.Command](c.as(t).run("exec", "app", "-o", "json", "--", "/app", "copy", "3").wantExit(3))
 	if finished.Kind != command.Exec.Name || !strings.Contains(string(finished.Result), `"exitCode": 3`) {

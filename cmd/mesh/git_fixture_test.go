@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,18 +30,18 @@ type gitMesh struct {
 	failing atomic.Pointer[func(schema.Declaration) bool] // selects the declarations that the hosts fail to apply
 }
 
-func newGitMesh(t *testing.T, moreCapabilities ...string) *gitMesh {
-	return newGitMeshWith(t, nil, moreCapabilities...)
+func newGitMesh(t *testing.T) *gitMesh {
+	return newGitMeshWith(t, nil)
 }
 
-func newGitMeshWith(t *testing.T, configureBuilder func(*builder.Builder), moreCapabilities ...string) *gitMesh {
+func newGitMeshWith(t *testing.T, configureBuilder func(*builder.Builder)) *gitMesh {
 	m := &gitMesh{tagsFixture: newTagsFixture(t, time.Hour), hosts: map[string]*reconciletest.Machine{}, declarations: map[string]schema.Declaration{}}
 	m.configureBuilder = configureBuilder
 	m.push("app:1", "")
 	m.startCatalogueWith(t.TempDir(), func(c *catalogue.Config) { c.Poll = time.Hour })
 	m.startBuilder("b")
 	for _, name := range []string{"n1", "n2", "n3"} {
-		m.startHost(name, slices.Concat(shopHostCapabilities, moreCapabilities))
+		m.startHost(name, shopHostCapabilities)
 	}
 	m.mustRun("push n1 n2 n3 -y")
 	return m

@@ -265,7 +265,6 @@ func TestFullDiskFailsDeployWithItsCause(t *testing.T) {
 	m.mu.Unlock()
 	m.report(func(r *schema.Report, d schema.Declaration) {
 		reconciletest.Applied(r, saved)
-		r.Inventory[schema.InventoryCapacity] = []byte(`{"disk": 1073741824}`)
 		unsaved := schema.UnsavedDeclaration{Generation: d.Generation, Cause: cause, Fault: schema.Fault{Reason: schema.FaultDiskFull}}
 		if d.Modules["web"] != saved.Modules["web"] {
 			unsaved.Modules = []string{"web"}
@@ -274,7 +273,6 @@ func TestFullDiskFailsDeployWithItsCause(t *testing.T) {
 			r.Inventory[schema.InventoryUnsaved], _ = json.Marshal(unsaved)
 		}
 	})
-	m.run("doctor").wantExit(exitDone).wantStdout("node.disk", "node n1: its disk is 100% full")
 
 	m.Hold(builtResult("web", "2", nil))
 	m.run("deploy", "web", "-y").wantExit(exitPartly).wantStderr("rolled-back", cause)

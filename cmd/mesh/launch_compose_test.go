@@ -21,8 +21,7 @@ import (
 
 // runContainerHost joins a simulated host. The returned function returns one of its containers, and opens its secrets.
 func (p *pipelineFixture) runContainerHost(name string) func(id string) (container schema.Resource, secrets []string) {
-	capabilities := append(slices.Clip(shopHostCapabilities), schema.CapabilityCommandSecrets)
-	node := p.Join(name, capabilities...)
+	node := p.Join(name, shopHostCapabilities...)
 	var last atomic.Pointer[schema.Declaration]
 	var reporting sync.Mutex
 	var volumes json.RawMessage // guarded by reporting
@@ -30,7 +29,7 @@ func (p *pipelineFixture) runContainerHost(name string) func(id string) (contain
 		reporting.Lock()
 		defer reporting.Unlock()
 		node.Report(func(r *schema.Report) {
-			r.Capabilities = capabilities
+			r.Capabilities = shopHostCapabilities
 			if volumes != nil {
 				r.Inventory = map[string]json.RawMessage{schema.InventoryVolumes: volumes}
 			}

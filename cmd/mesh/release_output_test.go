@@ -10,7 +10,6 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/releases"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 func TestSkippedStepLeavesNoEmptyProgress(t *testing.T) {
@@ -51,7 +50,7 @@ func TestPlanWarningIsNotRepeated(t *testing.T) {
 }
 
 func TestRollbackPrintsEachWarningOnce(t *testing.T) {
-	m := &protectedLife{name: "wiki", gitMesh: newGitMesh(t, command.CapabilityBackups, command.CapabilityRestorePoints)}
+	m := &protectedLife{name: "wiki", gitMesh: newGitMesh(t)}
 	m.holdIngress()
 	m.answerCommands()
 	m.commitNewHost("main")

@@ -63,7 +63,7 @@ type wikiMesh struct {
 
 func newWikiMesh(t *testing.T) *wikiMesh {
 	m := &wikiMesh{
-		commitMesh:   &commitMesh{gitMesh: newGitMesh(t, schema.CapabilityPasswords, schema.CapabilityRouteConditions)},
+		commitMesh:   &commitMesh{gitMesh: newGitMesh(t)},
 		withPassword: " --password-file " + writeTempFile(t, "a long password"),
 	}
 	m.holdIngress()
@@ -281,8 +281,7 @@ type protectedLife struct {
 func TestNoChangeOfAProtectedModuleOpensAPage(t *testing.T) {
 	random := testenv.Rand(t)
 	m := &protectedLife{
-		gitMesh: newGitMesh(t, schema.CapabilityPasswords, schema.CapabilityRouteConditions,
-			command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityBackupVersions, command.CapabilityRestorePoints),
+		gitMesh:  newGitMesh(t),
 		name:     "wiki",
 		flags:    [3]string{"--password-file " + writeTempFile(t, "a long password"), "--from 192.0.2.7", "--auth login"},
 		selector: [3]string{"module", "host", "path"},

@@ -33,15 +33,14 @@ func processBuild(version string, changeWorker func(*schema.Resource)) schema.Re
 	})
 }
 
-func newProcessMesh(t *testing.T, capabilities ...string) *processMesh {
+func newProcessMesh(t *testing.T) *processMesh {
 	m := &processMesh{mesh: newMesh(t)}
-	capabilities = slices.Concat(shopHostCapabilities, capabilities)
-	node := m.Join("n1", capabilities...)
+	node := m.Join("n1", shopHostCapabilities...)
 	node.Listen(func(d schema.Declaration) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		node.Report(func(r *schema.Report) {
-			r.Capabilities = capabilities
+			r.Capabilities = shopHostCapabilities
 			r.Inventory = map[string]json.RawMessage{schema.InventoryCapacity: json.RawMessage(`{"cpu": 4000, "memory": 4294967296}`)}
 			if slices.ContainsFunc(d.Resources, func(r schema.Resource) bool { return r.ID == "shop/worker.5" }) {
 				r.Seen, r.Outcome, r.Cause = d.Generation, "failed", "shop/worker.5: exited with code 1"
@@ -73,7 +72,7 @@ func (m *processMesh) expect(command string, exit int, want string) result {
 }
 
 func TestScaleRefusesCopiesThatCannotRun(t *testing.T) {
-	m := newProcessMesh(t, schema.CapabilityCopies)
+	m := newProcessMesh(t)
 	for args, want := range map[string]struct {
 		exit    int
 		message string
@@ -101,7 +100,7 @@ func TestScaleRefusesCopiesThatCannotRun(t *testing.T) {
 }
 
 func TestLongCountsOutlastOtherReleases(t *testing.T) {
-	m := newProcessMesh(t, schema.CapabilityCopies)
+	m := newProcessMesh(t)
 	m.Hold(processBuild("2", nil))
 	m.expect("deploy shop", exitDone, "server=2 worker=2")
 	m.expect("scale shop web=2 worker=0", exitDone, "server=2 server.2=2")
@@ -131,10 +130,4 @@ func TestLongCountsOutlastOtherReleases(t *testing.T) {
 	m.expect("scale shop web=1 worker=0", exitDone, "server=3")
 	m.Hold(processBuild("4", func(r *schema.Resource) { r.ID = "jobs" }))
 	m.expect("deploy shop", exitDone, "jobs=4 server=4").wantStdout("the count worker=0 has no effect")
-}
-
-func TestLongScaleNeedsAHostThatSupportsCopies(t *testing.T) {
-	m := newProcessMesh(t)
-	m.expect("scale shop web=2", exitBlocked, "server=1 worker=1").wantStderr("mesh-host on n1 is too old")
-	m.expect("scale shop worker=0", exitDone, "server=1")
 }

@@ -11,16 +11,15 @@ import (
 
 func TestScaleRefusesCopiesThatWouldLackWrittenFiles(t *testing.T) {
 	m := newMesh(t)
-	capabilities := append([]string{schema.CapabilityCopies, schema.CapabilityWrittenFiles}, shopHostCapabilities...)
 	section, err := json.Marshal(written.Report{Paths: []written.Path{{Resource: "notes/run", Path: "/app/uploads", Files: 2}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	node := m.Join("n1", capabilities...)
+	node := m.Join("n1", shopHostCapabilities...)
 	node.Listen(func(d schema.Declaration) {
 		node.Report(func(r *schema.Report) {
 			reconciletest.Applied(r, d)
-			r.Capabilities = capabilities
+			r.Capabilities = shopHostCapabilities
 			r.Inventory = map[string]json.RawMessage{written.InventoryKey: section}
 		})
 	})

@@ -50,11 +50,10 @@ func (m *mesh) wantCertificate(t *testing.T, principal string, target ...string)
 func TestSSHCertificatesAndPermissions(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t)
-	node := m.Join("n1", schema.CapabilityApplications, schema.CapabilityReleases)
+	node := m.Join("n1")
 	node.Listen(func(d schema.Declaration) {
 		node.Report(func(r *schema.Report) {
 			reconciletest.Applied(r, d)
-			r.Capabilities = []string{schema.CapabilityApplications, schema.CapabilityReleases}
 		})
 	})
 	m.holdVM("1", 2<<30)

@@ -90,8 +90,7 @@ func TestLongSOPSValuesArriveByteForByte(t *testing.T) {
 func TestLongRepositoryAndKeyRecreateTheMesh(t *testing.T) {
 	testenv.RequireSOPS(t)
 	testenv.UseNewAgeKey(t)
-	capabilities := []string{schema.CapabilityWrittenFiles, schema.CapabilityCopies, schema.CapabilityPasswords}
-	first := newGitMesh(t, capabilities...)
+	first := newGitMesh(t)
 	url := first.repo.URL()
 	const consumer = `"requires": [{"name": "sql"}],`
 	first.writeApp("db", "db", `"provides": [{"name": "sql", "scope": "mesh", "port": 5432, "grants": "/var/lib/mesh/db/grants"}],`, "")
@@ -135,7 +134,7 @@ func TestLongRepositoryAndKeyRecreateTheMesh(t *testing.T) {
 	first.repo.Commit("Export the mesh")
 
 	t.Run("blank mesh", func(t *testing.T) { // each test has its own broker
-		second := newGitMesh(t, capabilities...)
+		second := newGitMesh(t)
 		second.mustRun(loop...).wantStdout(exported)
 		second.mustRun("apply --behind --prune --dry-run --exit-code")
 		for node := range first.hosts {

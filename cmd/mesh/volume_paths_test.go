@@ -17,7 +17,7 @@ import (
 
 // startReportingHost plays a host that applies every declaration, and reports its written files.
 func (m *mesh) startReportingHost(node string, report written.Report) *reconciletest.Machine {
-	capabilities := []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, schema.CapabilityWrittenFiles}
+	capabilities := []string{schema.CapabilityContainers}
 	n := m.Join(node, capabilities...)
 	section, _ := json.Marshal(report)
 	n.Listen(func(d schema.Declaration) {
@@ -31,7 +31,9 @@ func (m *mesh) startReportingHost(node string, report written.Report) *reconcile
 
 // startWritingHost plays a host on which the containers have written data at these paths.
 func (m *mesh) startWritingHost(node string, paths ...written.Path) {
-	m.startReportingHost(node, written.Report{Paths: paths}).Execute(func(order command.Order) command.Answer {
+	host := m.startReportingHost(node, written.Report{Paths: paths})
+	host.ReceiveScans()
+	host.Execute(func(order command.Order) command.Answer {
 		var in written.ScanIn
 		json.Unmarshal(order.Payload, &in)
 		result, _ := json.Marshal(slices.DeleteFunc(slices.Clone(paths), func(p written.Path) bool {
@@ -107,30 +109,6 @@ func TestDeployStopsForDataOutsideVolumes(t *testing.T) {
 	m.run("volume", "add", "notes/web", "/a").wantStderr("containers: notes/run")
 	m.run("volume", "add", "missing", "/a").wantStderr("unknown or has no container")
 	m.run("volume", "discard", "notes", "/app/my uploads/a").wantStderr("kept as a whole")
-	m.Join("n2", schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases)
-	m.run("assign", "notes", "--node", "n2")
-	m.run("volume", "add", "notes", "/a").wantStderr("mesh-host on n2 is too old")
-	m.run("plan", "n2").wantStdout("too old to keep /app/my uploads")
-}
-
-func TestDeployWarnsOfAHostThatCannotFindData(t *testing.T) {
-	m := newMesh(t)
-	capabilities := []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
-	n := m.Join("n1", capabilities...)
-	n.Listen(func(d schema.Declaration) {
-		n.Report(func(r *schema.Report) {
-			reconciletest.Applied(r, d)
-			r.Capabilities = capabilities
-		})
-	})
-	m.Hold(builtResult("notes", "1", nil))
-	m.run("assign", "notes", "--node", "n1").wantExit(exitDone)
-	m.run("deploy", "notes", "--no-build", "-y").wantExit(exitDone)
-	m.Hold(builtResult("notes", "2", nil))
-	result := m.run("deploy", "notes", "--no-build", "-y").wantExit(exitDone)
-	if got, want := result.stdout+result.stderr, "mesh-host on n1 is too old to save data outside volumes"; !strings.Contains(got, want) {
-		t.Errorf("output = %q, want %q", got, want)
-	}
 }
 
 func TestLongWrittenFilesAreKeptOrSaved(t *testing.T) {

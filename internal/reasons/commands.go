@@ -13,6 +13,7 @@ var Commands = Group{
 		{"TimedOut", "the command started but exceeded its time limit", "retry with less work"},
 		{"Interrupted", "the host stopped while running the command; the result is unknown", "check whether the command took effect, then retry"},
 		{"ControllerUnreachable", "the host cannot connect to the controller to open a stream", "allow connections from the node to the controller's API port"},
+		{"HostOutdated", "the node's host is from an earlier release, so the controller did not send the command", upgradeHost},
 		{"UnknownKind", "the host is older than the controller and does not support the command", "upgrade the node's mesh-host to the controller's release"},
 		{"Malformed", "the host cannot parse the command", "upgrade the node's mesh-host to the controller's release"},
 		{"WrongSignature", "the command is not signed by the key that the node trusts",

@@ -189,7 +189,8 @@ var HeldBack = Group{
 		{"UnknownReference", "a resource contains an undefined ${…} reference", "correct module.json, and commit"},
 		{"PlatformMissing", "the module was not built for the node's platform", "mesh build MODULE"},
 		{"ArtifactKeyword", "the manifest was built by an older release that did not resolve artifacts", "mesh build MODULE"},
-		{"SchemaTooNew", "the node's host does not support the manifest's schema or one of its fields", "mesh assign host --node NODE, then mesh deploy host"},
+		{"SchemaTooNew", "the node's host does not support the manifest's schema", "mesh assign host --node NODE, then mesh deploy host"},
+		{"HostOutdated", "the node's host is from an earlier release, and gets only its upgrade, stops and rollbacks", upgradeHost},
 		{"NotAllowed", "the module's environment lacks a permission, or was removed", "change module.json, or run mesh env allow"},
 		{"NotGranted", "a Compose file asks for access to the node that no operator has granted", "mesh module grant MODULE GRANT"},
 		{"ConfigMissing", "a Compose file requires a variable that is not set", "mesh config set MODULE NAME=VALUE"},
@@ -219,6 +220,7 @@ var Nodes = Group{
 				"this alone does not make the node behind",
 			"change the plugin to declare resources instead, or remove it, then push",
 		},
+		{"HostOutdated", "the node's host is from an earlier release; its applications run, but get no deploys or backups", upgradeHost},
 		{"PlainNetwork", "the node cannot create a tunnel, so private traffic uses the plain network; this alone does not make it behind",
 			"run mesh-host as root, with kernel WireGuard or /dev/net/tun available"},
 	},
@@ -249,3 +251,5 @@ var Why = Group{
 		{"CatalogueAbsent", "no catalogue has ever polled the repositories", "mesh doctor"},
 	},
 }
+
+const upgradeHost = "mesh build host && mesh assign host --node NODE --latest && mesh deploy host --no-build"

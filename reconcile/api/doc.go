@@ -33,7 +33,7 @@ type Error struct {
 	// Later reports that the call had no effect and is safe to retry shortly.
 	Later bool `json:"later,omitempty"`
 	// Reason refines Code for the errors that a client may need to tell apart: UnknownMethod, UnknownField,
-	// InvalidField, UnknownNode, ScheduledBackup or Composing. Other errors, and those of older controllers, have none.
+	// InvalidField, UnknownNode, ScheduledBackup, Composing or HostOutdated. Other errors, and those of older controllers, have none.
 	Reason string `json:"reason,omitempty"`
 	// Subject is the method, field, node or module that Reason is about.
 	Subject string `json:"subject,omitempty"`
@@ -77,4 +77,7 @@ const (
 	ReasonScheduledBackup = "ScheduledBackup"
 	// ReasonComposing comes with [CodeBlocked]. The call can be repeated once a busy controller has computed the subject's declaration.
 	ReasonComposing = "Composing"
+	// ReasonHostOutdated comes with [CodeUnsupported]; the subject is a node whose host must be upgraded first. It is also the reason
+	// of such a node, of a module that is held back there, and of a command that it does not get.
+	ReasonHostOutdated = "HostOutdated"
 )

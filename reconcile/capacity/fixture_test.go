@@ -115,7 +115,9 @@ func (m *mesh) sendReports(names ...string) {
 		}
 		r.Sequence++
 		r.Agent.Clock = m.Now()
-		m.inTx(func(tx pgx.Tx) error { return inventory.Report(m.t.Context(), m.Context(), tx, *r) })
+		m.inTx(func(tx pgx.Tx) error {
+			return inventory.Report(m.t.Context(), m.Context(), tx, r.WithProtocol(schema.Protocol))
+		})
 	}
 	m.Settle()
 }

@@ -161,8 +161,8 @@ func TestLayoutChangeRecoversOrFailsClearly(t *testing.T) {
 	m.advanceClockWithHeartbeats(15 * time.Second)
 	m.expectChange(2, api.MIGApplying, "")
 	expectEqual(t, "nodes while the outcome is unknown", m.assignedNodes("video"), nil)
-	m.respond(api.Command{State: command.StateFailed, Reason: command.UnknownKind})
-	m.expectChange(2, api.MIGFailed, "too old")
+	m.respond(api.Command{State: command.StateFailed, Message: "the card is busy"})
+	m.expectChange(2, api.MIGFailed, "the card is busy")
 	expectEqual(t, "nodes after the failure", m.assignedNodes("video"), []string{"n1"})
 
 	m.request(threeSlices)

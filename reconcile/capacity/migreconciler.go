@@ -13,7 +13,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -90,8 +89,6 @@ func (c *card) checkCommand(ctx context.Context, queue commandQueue, tx pgx.Tx, 
 	switch {
 	case err != nil || (sent.ID != "" && !sent.Ended):
 		c.Message = sent.Note
-	case sent.Reason == command.UnknownKind:
-		c.State, c.Message = api.MIGFailed, "mesh-host is too old to divide cards; upgrade it: "+compose.UpgradeHost(node)
 	case sent.State == command.StateFailed:
 		c.State, c.Message = api.MIGFailed, sent.Message
 	case sent.State == command.StateCancelled:

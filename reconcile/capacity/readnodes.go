@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/placement"
+	"github.com/mesh-control/mesh/schema"
 )
 
 const lockNodesSQL = `SELECT pg_advisory_xact_lock(hashtext('mesh.capacity'), hashtext(name)) FROM unnest($1::text[]) AS n (name)`
@@ -105,7 +107,8 @@ func (r *nodeReader) queueQuery(sql string, scan func(pgx.Row) error) {
 func (r *nodeReader) queueNodesQuery() {
 	r.queueQuery(`
 SELECT n.name, n.labels, n.capabilities, n.platform,
-  CASE WHEN c.node IS NOT NULL THEN 'cordoned' WHEN h.node IS NULL THEN 'never heard of' WHEN h.silent THEN 'silent' ELSE '' END,
+  CASE WHEN c.node IS NOT NULL THEN 'cordoned' WHEN h.node IS NULL THEN 'never heard of' WHEN h.silent THEN 'silent'
+    WHEN n.protocol < `+strconv.Itoa(schema.Protocol)+` THEN 'outdated host' ELSE '' END,
   coalesce(t.cpu, 0), coalesce(t.memory, 0), coalesce(t.disk, 0)
 FROM mesh.nodes n LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name LEFT JOIN mesh.node_health h ON h.node = n.name
 LEFT JOIN mesh.node_capacity t ON t.node = n.name

@@ -7,31 +7,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// CapabilityBackups is reported by a host that supports the [BackupKinds].
-const CapabilityBackups = "backups"
-
-// CapabilityKeepNew is reported by a host that supports [BackupIn.KeepNew]. Other hosts refuse a command that sets it.
-const CapabilityKeepNew = "backups-keep-new"
-
-// CapabilityDatabaseTools is reported by a host that supports [BackupPart.Tool]. Other hosts refuse a command that sets it.
-const CapabilityDatabaseTools = "database-tools"
-
-// CapabilityRestorePoints is reported by a host that supports [BackupIn.Point], [BackupIn.PauseSeconds] and [api.BackupPart.Live].
-// Other hosts refuse a command that sets them.
-const CapabilityRestorePoints = "restore-points"
-
-// CapabilityRetention is reported by a host that supports the fields of [BackupIn] that decide how long data is retained.
-// Other hosts refuse a command that sets them.
-const CapabilityRetention = "backup-retention"
-
-// CapabilityFileLimit is reported by a host that has restic, and supports [BackupIn.MaxFileBytes].
+// CapabilityFileLimit is reported by a host that has restic, which it needs for [BackupIn.MaxFileBytes].
 const CapabilityFileLimit = "backup-file-limit"
-
-// CapabilityPartialRestores is reported by a host that supports [BackupIn.Partial].
-const CapabilityPartialRestores = "partial-restores"
-
-// CapabilityBackgroundBackups is reported by a host that supports [BackupIn.Background], [BackupIn.DumpOnly] and [BackupIn.FromDumps].
-const CapabilityBackgroundBackups = "background-backups"
 
 // RestorePointLifetime is how long a host retains a restore point, at least.
 const RestorePointLifetime = 7 * 24 * time.Hour
@@ -70,34 +47,33 @@ type BackupIn struct {
 	Keep   api.BackupRetention `json:"keep"`
 
 	// KeepNew means that the module has been started on the new data, and may have written to it. [RestoreRevert] then
-	// renames that data instead of deleting it. It requires [CapabilityKeepNew].
+	// renames that data instead of deleting it.
 	KeepNew bool `json:"keepNew,omitzero"`
 	// PauseSeconds is how long [BackupSave] may pause the module's containers, to save its files from one instant.
 	PauseSeconds int `json:"pauseSeconds,omitzero"`
 	// FromModule makes [RestoreStage] read this other module's backup or point. Access is then for that module.
-	FromModule string `json:"fromModule,omitempty"`
-	// Version requires [CapabilityBackupVersions].
-	Version *BackupVersion `json:"version,omitempty"`
+	FromModule string         `json:"fromModule,omitempty"`
+	Version    *BackupVersion `json:"version,omitempty"`
 	// Point makes [BackupSave] and [RestoreStage] use the restore point with this ID on the node, instead of the target.
 	Point string `json:"point,omitempty"`
-	// Upload makes [RestoreStage] read the [api.DumpUpload] with this ID, which the later steps delete. It requires [CapabilityImports].
+	// Upload makes [RestoreStage] read the [api.DumpUpload] with this ID, which the later steps delete.
 	Upload string `json:"upload,omitempty"`
-	// Routine lets the host evict that point when it needs the space. It requires [CapabilityRestorePoints].
+	// Routine lets the host evict that point when it needs the space.
 	Routine bool `json:"routine,omitzero"`
 	// Periodic marks a point that takes the place of a backup. The host evicts it before those of deploys.
 	Periodic bool `json:"periodic,omitzero"`
-	// BeforeJob marks a routine point that precedes a release job. It requires [CapabilityRetention].
+	// BeforeJob marks a routine point that precedes a release job.
 	BeforeJob bool `json:"beforeJob,omitzero"`
-	// KeepHours makes [BackupExpire] also keep the backups of that many hours. It requires [CapabilityRetention].
+	// KeepHours makes [BackupExpire] also keep the backups of that many hours.
 	KeepHours int `json:"keepHours,omitzero"`
-	// KeepIDs makes [BackupExpire] also keep these backups. It requires [CapabilityRetention].
+	// KeepIDs makes [BackupExpire] also keep these backups.
 	KeepIDs []string `json:"keepIds,omitempty"`
 	// KeepDatabases retains the PostgreSQL databases of the run's point on their server, in case a dump does not load. [BackupSave]
-	// then copies them, and [RestoreCommit] renames the replaced ones. It requires [CapabilityRetention].
+	// then copies them, and [RestoreCommit] renames the replaced ones.
 	KeepDatabases bool `json:"keepDatabases,omitzero"`
 	// MaxFileBytes makes [BackupSave] save only the databases of each larger volume or path. It requires [CapabilityFileLimit].
 	MaxFileBytes int64 `json:"maxFileBytes,omitzero"`
-	// Partial lets [RestoreStage] leave out the parts of a PostgreSQL dump that fail. It requires [CapabilityPartialRestores].
+	// Partial lets [RestoreStage] leave out the parts of a PostgreSQL dump that fail.
 	Partial bool `json:"partial,omitzero"`
 	// Background runs the command at a low priority.
 	Background bool `json:"background,omitzero"`
@@ -112,7 +88,7 @@ type BackupPart struct {
 	api.BackupPart
 	Path string `json:"path,omitempty"` // for [api.PartPath], the name with its references resolved
 	Tool string `json:"tool,omitempty"` // for [api.PartDatabase], the provider's program that copies it; empty for PostgreSQL
-	// ToolHasExtras means that Tool has the commands for extra databases. It requires [schema.CapabilityExtraDatabases].
+	// ToolHasExtras means that Tool has the commands for extra databases.
 	ToolHasExtras bool `json:"toolHasExtras,omitzero"`
 }
 
@@ -125,7 +101,7 @@ type BackupAccess struct {
 	Controller  string `json:"controller,omitempty"`  // host:port
 	Fingerprint string `json:"fingerprint,omitempty"` // of the controller's CA
 	Ticket      string `json:"ticket,omitempty"`
-	// Recipient is the public recovery key. It is set only to save the catalogue's key, and requires [CapabilityRestorePoints].
+	// Recipient is the public recovery key. It is set only to save the catalogue's key.
 	Recipient string `json:"recipient,omitempty"`
 }
 

@@ -1,8 +1,5 @@
 package command
 
-// CapabilityTrials is reported by a host that supports [RestoreTrial] and [BackupIn.FromModule].
-const CapabilityTrials = "backup-trials"
-
 // RestoreTrial restores each part into scratch space, checks it and deletes it. Without parts, it only interrupts a trial.
 var RestoreTrial = backupKind("restore.trial")
 

@@ -2,10 +2,7 @@ package command
 
 import "github.com/mesh-control/mesh/schema"
 
-// CapabilityBackupVersions is reported by a host that supports [BackupIn.Version]. Other hosts refuse a command that sets it.
-const CapabilityBackupVersions = "backup-versions"
-
-// The steps that concern only a backup's version. They require [CapabilityBackupVersions].
+// The steps that concern only a backup's version.
 var (
 	BackupEscrow   = backupKind("backup.escrow")   // encrypt the module's secrets to the recovery key
 	RestoreVersion = backupKind("restore.version") // send images and source from the target to the controller

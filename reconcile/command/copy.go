@@ -5,9 +5,6 @@ import "time"
 // TunnelCopy is like [TunnelExec], but the host itself sends or receives the files of [TunnelGrant.Copy].
 var TunnelCopy = Kind{Name: "tunnel.copy", Lane: LaneStream, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}
 
-// CapabilityCopy is reported by a host that supports [TunnelCopy].
-const CapabilityCopy = "copy"
-
 // FileCopy specifies the files of a [TunnelCopy].
 type FileCopy struct {
 	Path string `json:"path"` // in the container

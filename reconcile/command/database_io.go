@@ -2,9 +2,6 @@ package command
 
 import "time"
 
-// CapabilityImports is reported by a host that supports [TunnelDatabase], [MeasureData] and [BackupIn.Upload].
-const CapabilityImports = "database-imports"
-
 var (
 	// TunnelDatabase has a host connect to a controller and serve [TunnelGrant.Database].
 	TunnelDatabase = Kind{Name: "tunnel.database", Lane: LaneStream, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}

@@ -10,8 +10,12 @@ import (
 // StartJob and StopJob succeed as soon as the host has stored the request. The host then reports on the run
 // with [JobStatus] messages. It starts each run at most once, however often it receives the command.
 var (
-	StartJob = Kind{Name: "job.start", Lane: LaneControl, RetrySafe: true, Attested: true, Timeout: JobStartTimeout, Payload: StartJobIn{}}
-	StopJob  = Kind{Name: "job.stop", Lane: LaneControl, RetrySafe: true, Attested: true, Timeout: JobStartTimeout, Payload: StopJobIn{}}
+	StartJob = Kind{
+		Name: "job.start", Lane: LaneControl, RetrySafe: true, Attested: true, AnyProtocol: true, Timeout: JobStartTimeout, Payload: StartJobIn{},
+	}
+	StopJob = Kind{
+		Name: "job.stop", Lane: LaneControl, RetrySafe: true, Attested: true, AnyProtocol: true, Timeout: JobStartTimeout, Payload: StopJobIn{},
+	}
 )
 
 const (

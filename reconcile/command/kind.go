@@ -47,6 +47,9 @@ type Kind struct {
 	// Destructive marks commands that delete data from the machine. Only these commands can be put in a
 	// batch, which another operator must approve.
 	Destructive bool
+	// AnyProtocol is set if an outdated host gets the command too: it upgrades the host, only reads, or keeps the deployed
+	// applications working. The previous release must be able to parse its payload.
+	AnyProtocol bool
 	// Roles lists the kinds of agent that may run the command. It defaults to [RoleNode].
 	Roles []string
 	// Timeout limits the run time, measured from when the host accepts the command.

@@ -5,11 +5,8 @@ import (
 	"time"
 )
 
-// CapabilityLogArchive is reported by a host that stores the logs of removed containers, and can search them.
-const CapabilityLogArchive = "log-archive"
-
 // Logs is the host command that reads container and service logs.
-var Logs = Kind{Name: "resource.logs", Lane: LaneBulk, RetrySafe: true, Timeout: time.Minute, Payload: LogsIn{}}
+var Logs = Kind{Name: "resource.logs", Lane: LaneBulk, RetrySafe: true, AnyProtocol: true, Timeout: time.Minute, Payload: LogsIn{}}
 
 // LogsIn selects the logs to read.
 type LogsIn struct {
@@ -18,11 +15,9 @@ type LogsIn struct {
 	Since     time.Time `json:"since,omitzero"`   // omit older lines
 	Cursors   Cursors   `json:"cursors,omitzero"` // positions to resume from, overriding Tail and Since
 	Wait      int       `json:"wait,omitempty"`   // seconds to wait for new lines
-	// Previous selects the run before the current one, and excludes Cursors and Wait. A host that predates
-	// this field fails the command with [Malformed].
+	// Previous selects the run before the current one, and excludes Cursors and Wait.
 	Previous bool `json:"previous,omitempty"`
 
-	// A host without [CapabilityLogArchive] fails the command with [Malformed] if one of these is set.
 	Grep    string      `json:"grep,omitempty"`    // a regular expression that each line must match after redaction
 	Until   time.Time   `json:"until,omitzero"`    // omit newer lines
 	Archive *LogArchive `json:"archive,omitempty"` // include removed containers

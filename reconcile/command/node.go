@@ -17,7 +17,7 @@ type ModuleIn struct {
 }
 
 // Collect creates a support bundle.
-var Collect = Kind{Name: "node.collect", Lane: LaneBulk, RetrySafe: true, Timeout: 5 * time.Minute, Payload: NodeIn{}}
+var Collect = Kind{Name: "node.collect", Lane: LaneBulk, RetrySafe: true, AnyProtocol: true, Timeout: 5 * time.Minute, Payload: NodeIn{}}
 
 // NodeIn is the empty payload of commands that apply to the whole node.
 type NodeIn struct{}

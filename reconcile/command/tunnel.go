@@ -13,9 +13,6 @@ var (
 	TunnelForward = Kind{Name: "tunnel.port-forward", Lane: LaneStream, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}
 )
 
-// CapabilityStreams is reported by a host that supports [TunnelExec] and [TunnelForward].
-const CapabilityStreams = "streams"
-
 // TunnelIn carries a [TunnelGrant] as JSON. It is sealed to the node, so that the broker cannot read the ticket.
 type TunnelIn struct {
 	Grant schema.Sealed `json:"grant"`
@@ -32,7 +29,7 @@ type TunnelGrant struct {
 	Terminal string   `json:"terminal,omitempty"` // value of TERM; empty for no terminal
 	Seconds  int      `json:"seconds,omitempty"`  // timeout of the program; 0 for none
 
-	// Guest leads the stream to the agent in Resource, which is a VM. It requires [CapabilityGuestAgent].
+	// Guest leads the stream to the agent in Resource, which is a VM.
 	Guest bool   `json:"guest,omitempty"`
 	Dir   string `json:"dir,omitempty"` // working directory in the guest
 

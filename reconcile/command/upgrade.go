@@ -4,7 +4,7 @@ import "time"
 
 // Upgrade restarts the host with the currently installed binary, for example after a package upgrade.
 var Upgrade = Kind{
-	Name: "daemon.upgrade", Lane: LaneControl, RetrySafe: true, SelfTerminating: true, Timeout: 15 * time.Minute,
+	Name: "daemon.upgrade", Lane: LaneControl, RetrySafe: true, SelfTerminating: true, AnyProtocol: true, Timeout: 15 * time.Minute,
 	Roles: []string{RoleNode}, Payload: NodeIn{},
 }
 

@@ -2,14 +2,13 @@ package command
 
 import "time"
 
-// CapabilityGuestAgent is reported by a host that supports [TunnelGrant.Guest].
-const CapabilityGuestAgent = "guest-agent"
-
 // TunnelSSH has a host connect to a controller and run an SSH server on the stream. Its grant names no resource.
 var TunnelSSH = Kind{Name: "tunnel.ssh", Lane: LaneStream, Attested: true, Timeout: time.Minute, Payload: TunnelIn{}}
 
 // JobDeadline replaces the timeout of a sandbox's run. It fails if the run has ended.
-var JobDeadline = Kind{Name: "job.deadline", Lane: LaneControl, RetrySafe: true, Attested: true, Timeout: time.Minute, Payload: JobDeadlineIn{}}
+var JobDeadline = Kind{
+	Name: "job.deadline", Lane: LaneControl, RetrySafe: true, Attested: true, AnyProtocol: true, Timeout: time.Minute, Payload: JobDeadlineIn{},
+}
 
 // JobDeadlineIn specifies when the host stops a run.
 type JobDeadlineIn struct {

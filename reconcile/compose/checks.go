@@ -84,9 +84,10 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 	if len(blocked) > 0 {
 		return nil, blocked
 	}
-	if problem := cmp.Or(v.checkGrants(out), v.confineToEnvironment(out), c.addPathRules(name, out)); problem != nil {
+	if problem := cmp.Or(v.checkGrants(out), v.confineToEnvironment(out)); problem != nil {
 		return nil, []api.Blocked{*problem}
 	}
+	c.addPathRules(name, out)
 	c.trustDatabaseCA(placed, out)
 	for i := range files {
 		files[i].Path, _ = v.expandReferences(files[i].Path)
@@ -98,7 +99,7 @@ func (c *composer) buildResources(placed Placed) ([]schema.Resource, []api.Block
 			Message: "dependency cycle between resources: " + strings.Join(cyclic, ", "),
 		}}
 	}
-	return out, append(c.checkSchedules(name, out), c.checkHostSupport(name, out)...)
+	return out, c.checkSchedules(name, out)
 }
 
 // qualifyResource prefixes the resource's ID and dependencies with the module name. It also makes containers

@@ -133,6 +133,9 @@ func (c *composer) composeModule(placed Placed) {
 	if len(blocked) == 0 {
 		resources, blocked = c.addCopies(name, resources)
 	}
+	if len(blocked) == 0 {
+		blocked = c.checkHostCurrent(placed, resources)
+	}
 	if len(blocked) > 0 {
 		c.blocked = append(c.blocked, blocked...)
 		c.keepPreviousResources(name, blocked)
@@ -162,11 +165,8 @@ func (c *composer) addModule(name, digest string, resources []schema.Resource) {
 }
 
 // keepPreviousResources copies a held-back module's resources from the last pushed declaration, because
-// omitting them would stop the running module. The module is still omitted if its old resources:
-//   - conflict with another module's;
-//   - contain secrets sealed to a key that the node no longer has; or
-//   - use fields that a downgraded host does not support. That host would refuse the whole declaration, and
-//     so could never be upgraded again.
+// omitting them would stop the running module. The module is still omitted if its old resources conflict with
+// another module's, or contain secrets sealed to a key that the node no longer has.
 func (c *composer) keepPreviousResources(name string, blocked []api.Blocked) {
 	if c.input.Previous == nil || c.input.Previous.Modules[name] == "" {
 		return
@@ -186,7 +186,7 @@ func (c *composer) keepPreviousResources(name string, blocked []api.Blocked) {
 		}
 		previous = append(previous, resource)
 	}
-	if len(c.owners.findConflicts(name, previous)) == 0 && len(c.node.unsupportedFields(previous)) == 0 {
+	if len(c.owners.findConflicts(name, previous)) == 0 {
 		c.addModule(name, c.input.Previous.Modules[name], previous)
 	}
 }

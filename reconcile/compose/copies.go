@@ -32,7 +32,7 @@ func (c *composer) addCopies(module string, resources []schema.Resource) ([]sche
 			if slices.Contains(counts.Sharing, r.Labels[schema.LabelCopyOf]) {
 				r.Labels[copies.LabelShares] = "true"
 			}
-		case len(r.Routes) == 0 && !r.RunOnce && slices.Contains(c.node.Capabilities, schema.CapabilityCopies):
+		case len(r.Routes) == 0 && !r.RunOnce:
 			if first := slices.IndexFunc(resources, func(other schema.Resource) bool { return other.ID == copies.First(*r) }); first >= 0 {
 				r.Routes = resources[first].Routes
 				*r = c.connectToIngress(*r)
@@ -71,8 +71,6 @@ func (c *composer) checkCounts(module string, resources []schema.Resource) (bloc
 				"give it another network and a route, or stay at "+scale(declared[name]))
 		case len(r.Devices) > 0:
 			block(CountRefused, fmt.Sprintf("%d copies of %s would share the device %s", count, r.ID, r.Devices[0]), "stay at "+scale(declared[name]))
-		case !slices.Contains(c.node.Capabilities, schema.CapabilityCopies):
-			block(SchemaTooNew, fmt.Sprintf("mesh-host on %s is too old to run copies of %s", c.node.Name, r.ID), "upgrade the host: "+UpgradeHost(c.node.Name))
 		case writablePath(r) != "" && !slices.Contains(counts.Sharing, name):
 			message, remedy := copies.DescribeSharing(r.ID, count, writablePath(r))
 			block(CountRefused, message, remedy)

@@ -20,7 +20,7 @@ func composeShipped(t *testing.T, legacy bool) map[string]schema.Resource {
 	}}
 	input := compose.Input{Node: "n1", DatabaseCA: "the CA", Mesh: compose.Mesh{
 		LegacyDefaults: legacy, Manifests: map[string]compose.Manifest{},
-		Nodes: []compose.Node{{Name: "n1", Address: "10.0.0.1", Capabilities: []string{schema.CapabilityReleases}}},
+		Nodes: []compose.Node{{Name: "n1", Address: "10.0.0.1"}},
 	}}
 	for _, name := range []string{"postgres", "broker"} {
 		text, err := os.ReadFile("../../modules/" + name + "/module.json")

@@ -18,7 +18,7 @@ type stagingFixture struct {
 
 func newStagingFixture(t *testing.T) *stagingFixture {
 	return &stagingFixture{t: t, Mesh: Mesh{
-		Nodes:     []Node{{Name: "n1", Address: "10.0.0.1", Capabilities: []string{schema.CapabilityReleases}}},
+		Nodes:     []Node{{Name: "n1", Address: "10.0.0.1"}},
 		Manifests: map[string]Manifest{}, Environments: map[string]api.Environment{},
 	}}
 }

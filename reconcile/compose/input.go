@@ -27,6 +27,9 @@ type Node struct {
 
 	PublicAddress string // IP address or host name that NAT maps to Address; usually empty
 	Remote        bool   // the node is outside the control plane's network; see [Node.AddressFrom]
+
+	// HostOutdated is set if the node's host has reported a lower protocol than [schema.Protocol].
+	HostOutdated bool
 }
 
 // Assignment is the decision to run a module on a node, with its settings, bindings and pin.
@@ -85,6 +88,8 @@ type Mesh struct {
 	// RefusePlaintext blocks the consumers that would reach a provider without TLS at a public address. It is false while a
 	// rollback, stop or restore is composed.
 	RefusePlaintext bool
+	// Reverts is set while a rollback, stop or start is composed. An outdated host gets those.
+	Reverts bool
 
 	index *meshIndex // lookup tables; nil until built by [Mesh.Indexed]
 }

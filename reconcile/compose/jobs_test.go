@@ -13,7 +13,6 @@ func TestJobGetsSettingsAndSecrets(t *testing.T) {
 	job.Type, job.Schedule = schema.TypeJob, "${v}"
 	composeWith := func(schedule string) Output {
 		in := newShopInput(schedule, job)
-		in.Mesh.Nodes[0].Capabilities = append(in.Mesh.Nodes[0].Capabilities, schema.CapabilityReleases)
 		return mustCompose(t, in)
 	}
 	if got := findResource(t, composeWith("@daily").Declaration, "shop/report"); got.Schedule != "@daily" || len(got.Secrets) != 1 {

@@ -114,14 +114,6 @@ func hasSameDirectory(a, b schema.Source) bool {
 	return a.Repository != "" && a.Repository == b.Repository && a.Path == b.Path && a.Environment == b.Environment
 }
 
-func hasPassword(r schema.Resource) bool {
-	return slices.ContainsFunc(r.Routes, func(route schema.Route) bool { return route.PasswordID != "" })
-}
-
-func hasResponseTimeout(r schema.Resource) bool {
-	return slices.ContainsFunc(r.Routes, func(route schema.Route) bool { return route.ResponseTimeout != 0 })
-}
-
 // checkProtections holds a module back unless its routes can be protected as the entries specify. A stopped module serves nothing.
 func (c *composer) checkProtections(module string, resources []schema.Resource) []api.Blocked {
 	mesh := c.input.Mesh

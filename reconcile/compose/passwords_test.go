@@ -6,14 +6,12 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // protectedInput has a module with several routes, the added name alias.test, and one password.
 func protectedInput(selector api.RouteSelector) Input {
 	in := routedInput("a.test")
-	in.Mesh.Nodes[0].Capabilities = append(in.Mesh.Nodes[0].Capabilities, schema.CapabilityPasswords)
 	in.Mesh.Manifests["a"].Document.Resources[0].Routes = []schema.Route{
 		{Host: "${host}", Port: 80}, {Host: "${host}", Path: "/admin/", Port: 80}, {Host: "b.test", Path: "/admin/x", Port: 80},
 		{Host: "b.test", Path: "/administer", Port: 80}, {Host: "www.test", Redirect: "https://a.test"},
@@ -46,28 +44,6 @@ func TestPasswordSelectsRoutes(t *testing.T) {
 	}
 }
 
-func TestOlderHostGetsNoConditionOrResponseTimeout(t *testing.T) {
-	t.Parallel()
-	for name, change := range map[string]func(*Mesh){
-		"condition": func(m *Mesh) {
-			m.Protections.Entries = []protection.Entry{{Target: "a", ID: "from-office"}}
-		},
-		"timeout": func(m *Mesh) { m.Manifests["a"].Document.Resources[0].Routes[0].ResponseTimeout = 900 },
-	} {
-		t.Run(name, func(t *testing.T) {
-			in := protectedInput(api.RouteSelector{Target: "b"})
-			change(&in.Mesh)
-			if got := blockedReasons(mustCompose(t, in).Blocked); got != "a:SchemaTooNew" {
-				t.Errorf("blocked on an older host = %q, want a:SchemaTooNew", got)
-			}
-			in.Mesh.Nodes[0].Capabilities = append(in.Mesh.Nodes[0].Capabilities, schema.CapabilityRouteConditions)
-			if got := blockedReasons(mustCompose(t, in).Blocked); got != "" {
-				t.Errorf("blocked on a current host = %q, want nothing", got)
-			}
-		})
-	}
-}
-
 func TestPasswordThatCannotBeEnforcedHoldsModuleBack(t *testing.T) {
 	t.Parallel()
 	blocked := mustCompose(t, protectedInput(api.RouteSelector{Target: "a", Host: "b.test", Path: "/reports"})).Blocked
@@ -76,10 +52,9 @@ func TestPasswordThatCannotBeEnforcedHoldsModuleBack(t *testing.T) {
 	}
 
 	in := protectedInput(api.RouteSelector{Target: "a"})
-	in.Previous = new(mustCompose(t, in).Declaration)
-	in.Mesh.Nodes = routedInput().Mesh.Nodes
+	in.Mesh.Nodes[0].HostOutdated = true
 	out := mustCompose(t, in)
-	if blockedReasons(out.Blocked) != "a:SchemaTooNew" || schema.HasRoutes(out.Declaration.Resources) {
-		t.Errorf("on an old host: blocked = %+v, resources = %q, want SchemaTooNew and no route", out.Blocked, resourceIDs(out.Declaration))
+	if blockedReasons(out.Blocked) != "a:HostOutdated ingress:HostOutdated" || schema.HasRoutes(out.Declaration.Resources) {
+		t.Errorf("on an outdated host: blocked = %+v, resources = %q, want HostOutdated and no route", out.Blocked, resourceIDs(out.Declaration))
 	}
 }

@@ -15,9 +15,9 @@ import (
 )
 
 // addPathRules labels a module's containers with their rules. A job or a worker gets the kept paths of the container with its image.
-func (c *composer) addPathRules(module string, resources []schema.Resource) *api.Blocked {
+func (c *composer) addPathRules(module string, resources []schema.Resource) {
 	if len(c.input.Mesh.PathRules[module]) == 0 {
-		return nil
+		return
 	}
 	byContainer := map[string]schema.PathRules{}
 	for _, rule := range c.input.Mesh.PathRules[module] {
@@ -32,25 +32,17 @@ func (c *composer) addPathRules(module string, resources []schema.Resource) *api
 	for i, r := range resources {
 		rules, found := byContainer[r.ID]
 		owner := slices.IndexFunc(resources, func(other schema.Resource) bool { return other.Image == r.Image && len(byContainer[other.ID].Keep) > 0 })
-		if slices.Contains(c.node.Capabilities, schema.CapabilitySharedPaths) {
-			rules.Shared = workerpaths.Offered(r, resources, c.input.Mesh.PathRules[module])
-		}
+		rules.Shared = workerpaths.Offered(r, resources, c.input.Mesh.PathRules[module])
 		switch {
 		case r.Type == schema.TypeJob && owner >= 0:
 			rules = schema.PathRules{Container: path.Base(resources[owner].ID), Discard: byContainer[resources[owner].ID].Discard}
 		case r.Type != schema.TypeContainer || (!found && len(rules.Shared) == 0):
 			continue
-		case len(rules.Keep) > 0 && !slices.Contains(c.node.Capabilities, schema.CapabilityWrittenFiles):
-			return &api.Blocked{
-				Module: module, Reason: SchemaTooNew, Message: fmt.Sprintf("mesh-host on %s is too old to keep %s", c.node.Name, rules.Keep[0]),
-				Remedy: "upgrade the host, then push again: " + UpgradeHost(c.node.Name),
-			}
 		}
 		resources[i].Labels = map[string]string{}
 		maps.Copy(resources[i].Labels, r.Labels)
 		resources[i].Labels[schema.LabelPaths] = rules.String()
 	}
-	return nil
 }
 
 // DescribeWritten returns a line for each path, followed by the commands that keep and discard each.

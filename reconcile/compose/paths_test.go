@@ -13,13 +13,11 @@ func TestWorkerIsOfferedTheKeptPathsThatCoverNothingOfItsOwn(t *testing.T) {
 	t.Parallel()
 	const offered = "web:kept:/app/uploads"
 	for name, test := range map[string]struct {
-		rule    api.PathRule
-		edit    func(*schema.Resource)
-		oldHost bool
-		want    string
+		rule api.PathRule
+		edit func(*schema.Resource)
+		want string
 	}{
 		"plain worker":     {want: offered},
-		"old host":         {oldHost: true},
 		"keeps the path":   {rule: api.PathRule{Path: "/app/uploads", Keep: true}},
 		"keeps its parent": {rule: api.PathRule{Path: "/app", Keep: true}},
 		"keeps a part":     {rule: api.PathRule{Path: "/app/uploads/a", Keep: true}},
@@ -36,11 +34,6 @@ func TestWorkerIsOfferedTheKeptPathsThatCoverNothingOfItsOwn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			node := newNode("n1")
-			node.Capabilities = append(node.Capabilities, schema.CapabilityWrittenFiles)
-			if !test.oldHost {
-				node.Capabilities = append(node.Capabilities, schema.CapabilitySharedPaths)
-			}
 			web := schema.Resource{ID: "m/web", Type: schema.TypeContainer, Image: "image"}
 			worker := web
 			worker.ID = "m/worker"
@@ -52,18 +45,13 @@ func TestWorkerIsOfferedTheKeptPathsThatCoverNothingOfItsOwn(t *testing.T) {
 				test.rule.Container = "worker"
 				rules = append(rules, test.rule)
 			}
-			in := newInput([]Node{node}, nil)
+			in := newInput([]Node{newNode("n1")}, nil)
 			in.Mesh.PathRules = map[string][]api.PathRule{"m": rules}
 			in.Mesh = in.Mesh.Indexed()
 			resources := []schema.Resource{worker, web}
-			if blocked := newComposer(in).addPathRules("m", resources); blocked != nil {
-				t.Fatalf("blocked = %+v, want nil", blocked)
-			}
+			newComposer(in).addPathRules("m", resources)
 			if got := strings.Join(schema.PathRulesOf(resources[0].Labels).Shared, " "); got != test.want {
 				t.Errorf("shared volumes = %q, want %q", got, test.want)
-			}
-			if test.oldHost && resources[0].Labels != nil {
-				t.Errorf("labels for an old host = %v, want none", resources[0].Labels)
 			}
 			if got := schema.PathRulesOf(resources[1].Labels); slices.Contains(got.Shared, offered) {
 				t.Errorf("rules of the owner = %+v, want none that share its own volume", got)

@@ -11,7 +11,6 @@ import (
 // routedInput assigns one module for each host, named a, b and so on. Each takes its host name from a setting.
 func routedInput(hosts ...string) Input {
 	node := newNode("n1")
-	node.Capabilities = append(node.Capabilities, schema.CapabilityReleases)
 	manifests := []Manifest{newManifest(schema.IngressModule, func(m *schema.Manifest) {
 		m.Provides = []schema.Provision{{Name: schema.IngressProvision}}
 		m.Resources = []schema.Resource{{ID: "server", Type: schema.TypeService, Exec: "/mesh-ingress"}}
@@ -35,10 +34,6 @@ func TestRouteAddsIngressBeforeItsContainer(t *testing.T) {
 	got := mustCompose(t, in).Declaration.Resources
 	if len(got) != 2 || !got[0].Handover || !slices.Contains(got[1].After, schema.IngressService) || got[1].Routes[0].Host != "a.test" {
 		t.Errorf("resources = %+v, want the ingress with handover, then the container for a.test", got)
-	}
-	in.Mesh.Nodes = []Node{newNode("n1")}
-	if got, want := blockedReasons(mustCompose(t, in).Blocked), "a:SchemaTooNew ingress:SchemaTooNew"; got != want {
-		t.Errorf("blocked on an old host = %q, want %q", got, want)
 	}
 }
 

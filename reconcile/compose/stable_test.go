@@ -26,15 +26,12 @@ func TestDeclarationOfExistingModuleIsStable(t *testing.T) {
 	db := newManifest("db", func(m *schema.Manifest) {
 		m.Provides = []schema.Provision{{Name: "db", Scope: "mesh", Port: 5432, Grants: "/grants"}, {Name: "http", Scope: "mesh", Port: 80}}
 	})
-	for _, capabilities := range [][]string{nil, {"applications"}} {
-		in := newInput([]Node{newNode("n1")}, []Assignment{{Module: "web", Node: "n1", Settings: map[string]string{"v": "${x}"}}}, web, db)
-		in.Mesh.Nodes[0].Capabilities = capabilities
-		in.Secrets = []Secret{{Module: "web", Name: "key", Sealed: newSealed("key")}}
-		in.Credentials = []Credential{{Consumer: "web", Provision: "db", Provider: "db", ProviderNode: "n1", Sealed: newSealed("login")}}
-		in.Grants = []Grant{{Provider: "db", Provision: "db", Consumer: "web", ConsumerNode: "n1", Sealed: newSealed("grant")}}
-		const want = "sha256:01e0146b793afca4e78750b90a77224d24fbf164268338a2c0214a7ec7655710"
-		if out := mustCompose(t, in); out.Declaration.Hash != want || len(out.Blocked) > 0 {
-			t.Errorf("hash = %s, blocked = %v, want %s", out.Declaration.Hash, out.Blocked, want)
-		}
+	in := newInput([]Node{newNode("n1")}, []Assignment{{Module: "web", Node: "n1", Settings: map[string]string{"v": "${x}"}}}, web, db)
+	in.Secrets = []Secret{{Module: "web", Name: "key", Sealed: newSealed("key")}}
+	in.Credentials = []Credential{{Consumer: "web", Provision: "db", Provider: "db", ProviderNode: "n1", Sealed: newSealed("login")}}
+	in.Grants = []Grant{{Provider: "db", Provision: "db", Consumer: "web", ConsumerNode: "n1", Sealed: newSealed("grant")}}
+	const want = "sha256:01e0146b793afca4e78750b90a77224d24fbf164268338a2c0214a7ec7655710"
+	if out := mustCompose(t, in); out.Declaration.Hash != want || len(out.Blocked) > 0 {
+		t.Errorf("hash = %s, blocked = %v, want %s", out.Declaration.Hash, out.Blocked, want)
 	}
 }

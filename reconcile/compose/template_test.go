@@ -18,7 +18,6 @@ import (
 // and "http"; only the first issues a credential. Its optional requirement "cache" has no provider.
 func newShopInput(setting string, resources ...schema.Resource) Input {
 	n := newNode("n1")
-	n.Capabilities = append(n.Capabilities, schema.CapabilityApplications)
 	in := newInput([]Node{n}, []Assignment{{Module: "shop", Node: "n1", Settings: map[string]string{"v": setting}}},
 		newManifest("shop", func(m *schema.Manifest) {
 			m.Settings = map[string]schema.Setting{"v": {Type: "string"}}
@@ -94,24 +93,5 @@ func TestSecretFileOwnerAndMode(t *testing.T) {
 	in.Mesh.Manifests["shop"].Document.OwnSecrets["key"] = schema.OwnSecret{Path: "/key", Owner: "70:70", Mode: "0440"}
 	if got := findResource(t, mustCompose(t, in).Declaration, "shop/secret.key"); got.Owner != "70:70" || got.Mode != "0440" {
 		t.Errorf("owner, mode = %q, %q, want 70:70, 0440", got.Owner, got.Mode)
-	}
-}
-
-func TestOldHostNeverGetsNewFields(t *testing.T) {
-	t.Parallel()
-	old := mustCompose(t, newShopInput("", newContainer("app", nil))).Declaration
-	in := newShopInput("", newContainer("app", map[string]string{"A": "${secret.key}"}))
-	current := mustCompose(t, in).Declaration
-	in.Mesh.Nodes, in.Previous = []Node{newNode("n1")}, &old
-	out := mustCompose(t, in)
-	if blockedReasons(out.Blocked) != "shop:SchemaTooNew" || !strings.Contains(out.Blocked[0].Remedy, "mesh assign host --node n1") {
-		t.Errorf("blocked = %+v, want shop with the upgrade command", out.Blocked)
-	}
-	if out.Declaration.Hash != old.Hash {
-		t.Errorf("changes = %+v, want none", Diff(&old, &out.Declaration))
-	}
-	in.Previous = &current
-	if got := resourceIDs(mustCompose(t, in).Declaration); len(got) != 0 {
-		t.Errorf("resources for a downgraded host = %v, want none", got)
 	}
 }

@@ -31,7 +31,7 @@ func TestPlanNamesThePortsThatClose(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got []string
-			_, warnings := diffForHost(nil, c.before, c.after)
+			_, warnings := diffDeclarations(c.before, c.after)
 			for _, w := range warnings {
 				got = append(got, w.Message)
 			}

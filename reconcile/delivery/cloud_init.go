@@ -7,7 +7,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -20,7 +19,7 @@ func unknownCloudInit(resource, node, cause string) api.PlanWarning {
 }
 
 // explainUncheckedCloudInit returns why a host does not wait for the result of a VM's user data, or "" if it does or r has none.
-func explainUncheckedCloudInit(r schema.Resource, capabilities []string) string {
+func explainUncheckedCloudInit(r schema.Resource) string {
 	switch config, isVM := vm.ConfigOf(r); {
 	case !isVM, config.Sandbox, len(r.Files) == 0:
 		return ""
@@ -28,17 +27,15 @@ func explainUncheckedCloudInit(r schema.Resource, capabilities []string) string 
 		return "the VM's health check is disabled"
 	case !config.Agent:
 		return "an earlier release built the VM (run mesh build mesh-qemu, and deploy it again)"
-	case !slices.Contains(capabilities, command.CapabilityGuestAgent):
-		return "mesh-host is from an earlier release (run mesh deploy host)"
 	}
 	return ""
 }
 
 // uncheckedCloudInitWarnings warns of each VM that the changes would boot without waiting for cloud-init.
-func uncheckedCloudInitWarnings(capabilities []string, changes []api.Change, after *schema.Declaration) (warnings []api.PlanWarning) {
+func uncheckedCloudInitWarnings(changes []api.Change, after *schema.Declaration) (warnings []api.PlanWarning) {
 	for _, r := range after.Resources {
 		boots := func(c api.Change) bool { return c.Resource == r.ID && c.Action != "update" }
-		if cause := explainUncheckedCloudInit(r, capabilities); cause != "" && slices.ContainsFunc(changes, boots) {
+		if cause := explainUncheckedCloudInit(r); cause != "" && slices.ContainsFunc(changes, boots) {
 			warnings = append(warnings, unknownCloudInit(r.ID, after.Node, cause))
 		}
 	}
@@ -52,7 +49,7 @@ func (p Pushed) CloudInitWarnings(module string) (warnings []string) {
 		if schema.ModuleOf(r.ID) != module {
 			continue
 		}
-		cause := explainUncheckedCloudInit(r, p.Report.Capabilities)
+		cause := explainUncheckedCloudInit(r)
 		if slices.Contains(withoutAgent, r.ID) {
 			cause = causeNoAgent
 		}

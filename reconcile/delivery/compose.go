@@ -79,6 +79,7 @@ func composeFromInputs(
 	}
 	mesh.Protections.KeepsDeployed = inputs.rollsBack
 	mesh.RefusePlaintext = !inputs.rollsBack
+	mesh.Reverts = inputs.rollsBack
 	out, outdated, err := composeWithHandovers(ctx, tx, mesh, node, func(mesh compose.Mesh) (compose.Output, []string, error) {
 		return composeDeclaration(ctx, tx, secretStore, devices, sections, mesh, inputs.foundations[node], node)
 	})
@@ -185,7 +186,7 @@ WHERE (s.hash, s.blocked, s.assignments) IS DISTINCT FROM (excluded.hash, exclud
 }
 
 // composeAgainstLastPush is [compose.Compose] with the node's last push as input.Previous. That decides only which
-// module wins a conflict and what a blocked one keeps, so it is read only if a module is blocked.
+// module wins a conflict, what a blocked one keeps and what has changed for an outdated host, so it is read only if a module is blocked.
 func composeAgainstLastPush(ctx context.Context, tx pgx.Tx, input compose.Input) (compose.Output, error) {
 	out, err := compose.Compose(input)
 	if err != nil || len(out.Blocked) == 0 {
@@ -205,8 +206,9 @@ func NodesWithBlockedModules(ctx context.Context, q inventory.Queryer, nodes []s
 	if len(nodes) == 0 {
 		return nil, nil
 	}
-	return store.Value[[]string](ctx, q, "list the nodes that hold a module back",
-		`SELECT ARRAY(SELECT node FROM mesh.node_state WHERE node IN (SELECT unnest($1::text[])) AND blocked <> '[]')`, nodes)
+	return store.Value[[]string](ctx, q, "list the nodes that hold a module back", `
+SELECT ARRAY(SELECT node FROM mesh.node_state JOIN mesh.nodes ON name = node
+  WHERE node IN (SELECT unnest($1::text[])) AND (blocked <> '[]' OR protocol < $2))`, nodes, schema.Protocol)
 }
 
 // LastPushed returns the last declaration pushed to a node, or nil if there is none.

@@ -16,7 +16,7 @@ type composeInputs struct {
 	labels      map[string]map[string]string // has an entry for each of the nodes that exists
 	foundations map[string][]schema.Resource
 	generations map[string]datageneration.Record
-	rollsBack   bool // routes keep their deployed protection, and a provider without TLS holds nothing back
+	rollsBack   bool // routes keep their deployed protection, and neither a provider without TLS nor an outdated host holds anything back
 	contest     routeContest
 }
 

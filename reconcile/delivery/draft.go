@@ -92,6 +92,7 @@ func (d *Delivery) ComposeDraft(
 	pinned := slices.Collect(maps.Keys(versions))
 	mesh.Protections.KeepsDeployed = c.Parent.Release.KeepsProtection
 	mesh.RefusePlaintext = c.Parent.Release.RefusesPlaintext
+	mesh.Reverts = c.Parent.Release.Reverts
 	out, stale, err := composeDeclaration(ctx, tx, d.config.Secrets, c.Devices, sections, mesh.WithAssignments(assignments), foundation, node, pinned...)
 	if err == nil {
 		err = declareGenerations(ctx, tx, &out, mesh, generations)

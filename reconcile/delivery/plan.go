@@ -172,7 +172,7 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 	if ahead {
 		before = runningAfterRestore(pushed, last.Report)
 	}
-	plan.Changes, plan.Warnings = diffForHost(f.Capabilities, before, after)
+	plan.Changes, plan.Warnings = diffDeclarations(before, after)
 	switch {
 	case inventory.PredatesRestore(last.Report):
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Message: silentSinceRestore, Remedy: "it is not pushed until it has reported"})
@@ -195,8 +195,8 @@ func (p *pushPlanner) describeChanges(ctx context.Context, f nodeStatus, plan *a
 		return err
 	}
 	databases, err := secrets.DatabaseChanges(ctx, p.q, before, after)
-	plan.Warnings = slices.Concat(plan.Warnings, stepDowns, empty, databases, syncedDataWarnings(last.Report, before, after),
-		uncheckedCloudInitWarnings(f.Capabilities, plan.Changes, after), ciphertextWarnings(before, plan.Changes))
+	plan.Warnings = slices.Concat(plan.Warnings, stepDowns, empty, databases,
+		uncheckedCloudInitWarnings(plan.Changes, after), ciphertextWarnings(before, plan.Changes))
 	return err
 }
 

@@ -2,12 +2,10 @@ package delivery
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/project/mountdata"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -17,12 +15,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// diffForHost returns the changes and warnings of a push to a host with the given capabilities.
-func diffForHost(capabilities []string, before, after *schema.Declaration) ([]api.Change, []api.PlanWarning) {
+// diffDeclarations returns the changes and warnings of a push.
+func diffDeclarations(before, after *schema.Declaration) ([]api.Change, []api.PlanWarning) {
 	protections := protection.PlanWarnings(before, after)
 	changes := append([]api.Change{}, compose.Diff(before, after)...)
 	for i, change := range changes {
-		if change.Action != "recreate" || !slices.Contains(capabilities, vm.CapabilityRoutes) {
+		if change.Action != "recreate" {
 			continue
 		}
 		if next := resourceByID(after.Resources, change.Resource); vm.SameGuest(resourceByID(before.Resources, next.ID), next) {
@@ -33,24 +31,6 @@ func diffForHost(capabilities []string, before, after *schema.Declaration) ([]ap
 		}
 	}
 	return changes, slices.Concat(compose.UnseenFileChanges(before, after), compose.StopFirstWarnings(before, after), closingPortWarnings(before, after), protections)
-}
-
-// syncedDataWarnings warns of each writable directory that a host would update without protecting its data.
-func syncedDataWarnings(report schema.Report, before, after *schema.Declaration) (warnings []api.PlanWarning) {
-	if before == nil || slices.Contains(report.Capabilities, mountdata.Capability) {
-		return nil
-	}
-	for _, r := range after.Resources {
-		isReplaced := func(old schema.Resource) bool { return old.SyncTo == r.SyncTo && old.Digest != r.Digest }
-		if r.SyncTo != "" && slices.ContainsFunc(before.Resources, isReplaced) {
-			warnings = append(warnings, api.PlanWarning{
-				Module:  schema.ModuleOf(r.ID),
-				Message: fmt.Sprintf("mesh-host on %s is too old to protect databases and other data in %s, and may overwrite or delete them", after.Node, r.SyncTo),
-				Remedy:  "upgrade the host first: mesh deploy host",
-			})
-		}
-	}
-	return warnings
 }
 
 // stepDownWarnings names the modules that go to a lower release tag.

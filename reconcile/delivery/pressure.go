@@ -13,10 +13,7 @@ import (
 
 // pressureFindings names the node's full disks, and the modules that use up its disks or memory.
 func (f nodeStatus) pressureFindings() (findings []api.Finding) {
-	status, reported := pressure.FromInventory(f.report.Inventory)
-	if !reported {
-		return f.diskFindings()
-	}
+	status, _ := pressure.FromInventory(f.report.Inventory)
 	for _, disk := range status.Disks {
 		findings = append(findings, diskFinding(f.Name, disk))
 	}

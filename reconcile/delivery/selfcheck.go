@@ -7,15 +7,13 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/docker/go-units"
-
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/network/lostaddress"
 	"github.com/mesh-control/mesh/internal/protocol/connlimits"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/schema"
 )
 
 func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
@@ -33,6 +31,10 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 				Check: "delivery.blocked", Severity: extension.SeverityWarning, Fix: b.Remedy,
 				Message: f.Name + ": module " + b.Module + " is blocked (" + b.Reason + "): " + b.Message,
 			})
+		}
+		if f.HostOutdated {
+			refusal := compose.HostOutdatedError(f.Name)
+			findings = append(findings, api.Finding{Check: "node.outdated", Severity: extension.SeverityWarning, Message: refusal.Message, Fix: refusal.Remedy})
 		}
 		if f.suspended != "" {
 			findings = append(findings, api.Finding{
@@ -83,26 +85,6 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 		}
 	}
 	return findings, nil
-}
-
-// diskWarningPercent is the use of a node's disk above which doctor warns, as does the alert MeshNodeDiskHigh.
-const diskWarningPercent = 90
-
-// diskFindings warns if the disk that holds the host's state is nearly full. It serves older hosts, which report no pressure.
-func (f nodeStatus) diskFindings() []api.Finding {
-	var capacity schema.Capacity
-	if json.Unmarshal(f.report.Inventory[schema.InventoryCapacity], &capacity) != nil || capacity.Disk <= 0 {
-		return nil
-	}
-	free := float64(f.report.Agent.DiskFree)
-	used := 100 - 100*free/float64(capacity.Disk)
-	if used <= diskWarningPercent {
-		return nil
-	}
-	return []api.Finding{{
-		Check: "node.disk", Severity: extension.SeverityWarning, Fix: "mesh node prune " + f.Name + ", or delete files on the node",
-		Message: fmt.Sprintf("node %s: its disk is %.0f%% full, with %s free", f.Name, used, units.BytesSize(free)),
-	}}
 }
 
 // failingResourceFindings returns a finding for each applied resource that is now failing.

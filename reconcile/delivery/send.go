@@ -170,9 +170,7 @@ func (d *Delivery) signIfNeeded(o outgoing, progress nodeProgress) (Pushed, *pus
 		return last, nil, nil
 	}
 	next.Generation, next.Retries, next.Signature = progress.Next, nil, nil
-	if slices.Contains(last.Report.Capabilities, schema.CapabilityReleases) {
-		next.SetRetries(last.Retries, retry...)
-	}
+	next.SetRetries(last.Retries, retry...)
 	signed, err := Sign(d.config.Key, d.config.Epoch, next.Declaration, next.Generation)
 	if err != nil {
 		return last, nil, err

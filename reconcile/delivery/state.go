@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -174,6 +175,10 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	}
 	if ignored := describeIgnoredSections(f.PushedSections); ignored != "" {
 		node.Reasons = append(node.Reasons, api.Reason{Code: SectionIgnored, Message: ignored})
+	}
+	if f.HostOutdated {
+		refusal := compose.HostOutdatedError(f.Name)
+		node.Reasons = append(node.Reasons, api.Reason{Code: refusal.Reason, Message: refusal.Message + "; run " + refusal.Remedy})
 	}
 	if f.LacksTunnel && f.hasReport {
 		node.Reasons = append(node.Reasons, api.Reason{

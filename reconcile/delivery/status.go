@@ -37,6 +37,7 @@ type statusRow struct {
 	Remote        bool
 	Labels        map[string]string
 	Capabilities  []string
+	HostOutdated  bool          // see [compose.Node.HostOutdated]
 	LacksTunnel   bool          // the node has a private network module but cannot create an encrypted tunnel
 	Clones        []api.Machine // set if several machines report as this node
 
@@ -93,6 +94,7 @@ const pinsSQL = `coalesce((SELECT jsonb_object_agg(a.module, jsonb_build_object(
 func queryNodeStatuses(ctx context.Context, q inventory.Queryer, names, modules, skipInventory []string) ([]nodeStatus, error) {
 	return store.Rows(ctx, q, scanNodeStatus, "read node statuses", `
 SELECT n.name, n.address, n.public_address, n.remote, n.labels, n.capabilities, `+inventory.ClonesColumn()+` AS clones,
+  coalesce(n.protocol < $6, false) AS host_outdated,
   NOT n.capabilities @> ARRAY[$2::text] AND EXISTS (SELECT FROM mesh.assignments a WHERE a.node = n.name AND a.module = ANY(ARRAY(
     SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'provides') p WHERE p->>'name' = $3))) AS lacks_tunnel,
   coalesce(s.hash, '') AS hash, nullif(coalesce(s.document->'modules', '{}'), t.modules) AS composed,
@@ -119,7 +121,7 @@ LEFT JOIN mesh.declarations ran ON ran.node = n.name AND ran.epoch = r.epoch AND
 LEFT JOIN mesh.suspended_nodes x ON x.node = n.name LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name
 WHERE ($1::text[] IS NULL OR n.name = ANY($1)) AND ($4::text[] IS NULL OR n.name IN (SELECT node FROM mesh.assignments WHERE module = ANY($4))
   OR ran.body->'modules' ?| $4 OR r.applied <> s.pushed AND (t.modules ?| $4 OR r.body->'inventory'->'releases' ?| $4))
-ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork, modules, skipInventory)
+ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork, modules, skipInventory, schema.Protocol)
 }
 
 // scanNodeStatus fills in the lists of modules that the query leaves NULL because they equal the pushed one. They are

@@ -11,7 +11,9 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -40,7 +42,17 @@ func (d *Dispatch) deliverCommands(ctx context.Context, run *extension.Run, node
 			return err
 		})
 	}
+	outdated, err := inventory.IsHostOutdated(ctx, run.Store, node)
+	if err != nil {
+		return "", err
+	}
 	for _, order := range orders {
+		if kind, _ := run.Registry.CommandKind(order.Kind); outdated && !kind.AnyProtocol {
+			if err := failAsOutdated(ctx, run, order); err != nil {
+				return "", err
+			}
+			continue
+		}
 		err := d.signAndPublishCommand(ctx, run.Context, order)
 		if errors.Is(err, errNotPending) {
 			continue
@@ -58,6 +70,13 @@ func (d *Dispatch) deliverCommands(ctx context.Context, run *extension.Run, node
 		}
 	}
 	return extension.Done, nil
+}
+
+// failAsOutdated ends a command as if its host had refused it, which every sender handles.
+func failAsOutdated(ctx context.Context, run *extension.Run, order command.Order) error {
+	refusal := compose.HostOutdatedError(order.Node)
+	outcome := commandOutcome{state: command.StateFailed, reason: refusal.Reason, message: refusal.Message + "; run " + refusal.Remedy}
+	return run.Tx(ctx, func(tx pgx.Tx) error { return finishCommand(ctx, run.Context, tx, order.Node, order.ID, outcome) })
 }
 
 func readPendingCommands(ctx context.Context, c *extension.Context, node string) ([]command.Order, error) {

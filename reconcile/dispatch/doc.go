@@ -11,9 +11,10 @@
 //
 // Results are stored for only ten minutes, because they contain program output.
 //
-// A response's signature is a header, which older controllers ignore. Once a host reports the capability
-// signed-answers, unsigned responses of attested kinds are rejected. Only resource.exec, which predates signing, is
-// accepted unsigned from other hosts.
+// A response's signature is a header. Unsigned responses of attested kinds are rejected.
+//
+// An outdated host gets only the kinds with [command.Kind.AnyProtocol]. The others fail when they would be published, so a command
+// for a node that is off still runs if the node returns upgraded.
 //
 // `mesh exec` exists because the alternative is SSH access everywhere. It is limited to containers, signed for one
 // node, expires, and emits an event. A host can be configured to refuse it. Its input and output travel in a stream;

@@ -114,15 +114,15 @@ SELECT ARRAY(SELECT node FROM (
   GROUP BY node HAVING $3 = '' OR isfinite(max(replaced)) ORDER BY node)`, in.Module, in.Since, in.Node)
 }
 
-// findArchiveNodes returns the nodes with a log archive whose declaration has the module, after skipping the newest ones. It
+// findArchiveNodes returns the nodes whose declaration has the module, after skipping the newest ones. It
 // omits those on which the target is a job or another resource without a log.
 func findArchiveNodes(ctx context.Context, q inventory.Queryer, t api.Target, skip int) (nodes []string, _ error) {
 	return store.Value[[]string](ctx, q, "find the nodes that store logs of "+t.Module, `
-SELECT ARRAY(SELECT name FROM mesh.nodes n WHERE $1 IN ('', name) AND to_jsonb(capabilities) ? $3 AND (
+SELECT ARRAY(SELECT name FROM mesh.nodes n WHERE $1 IN ('', name) AND (
   SELECT body->'modules' ? $2 AND NOT EXISTS (
-    SELECT FROM jsonb_array_elements(body->'resources') r WHERE r->>'id' = $4 AND r->>'type' NOT IN ('container', 'service'))
-  FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC OFFSET $5 LIMIT 1))`,
-		t.Node, t.Module, command.CapabilityLogArchive, t.Module+"/"+t.Resource, skip)
+    SELECT FROM jsonb_array_elements(body->'resources') r WHERE r->>'id' = $3 AND r->>'type' NOT IN ('container', 'service'))
+  FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC OFFSET $4 LIMIT 1))`,
+		t.Node, t.Module, t.Module+"/"+t.Resource, skip)
 }
 
 // selectLogArchives returns, by node, the stored logs that a request covers. That is none unless it is a search, or the

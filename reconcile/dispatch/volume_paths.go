@@ -9,10 +9,8 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/written"
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
@@ -42,7 +40,7 @@ func setPathRules(ctx context.Context, c *extension.MethodContext, in api.PathRu
 	if err := moduledata.CheckNotHeld(ctx, c.Tx, in.Module); err != nil {
 		return out, err
 	}
-	containers, err := listRuleContainers(ctx, c.Tx, in.Module, keep)
+	containers, err := listRuleContainers(ctx, c.Tx, in.Module)
 	if err != nil {
 		return out, err
 	}
@@ -72,12 +70,8 @@ func setPathRules(ctx context.Context, c *extension.MethodContext, in api.PathRu
 	if !keep {
 		return out, nil
 	}
-	hostsShare, err := hostsSharePaths(ctx, c.Tx, in.Module)
-	if err != nil {
-		return out, err
-	}
 	for _, r := range containers {
-		lacksPath := func(name string) bool { return !hostsShare || !getsKeptPath(r, container, path.Clean(name), paths) }
+		lacksPath := func(name string) bool { return !getsKeptPath(r, container, path.Clean(name), paths) }
 		if workerpaths.HasImageOf(r, container) && slices.ContainsFunc(in.Paths, lacksPath) {
 			out.Unshared = append(out.Unshared, path.Base(r.ID))
 		}
@@ -92,21 +86,6 @@ func getsKeptPath(worker, owner schema.Resource, kept string, known inventory.Pa
 		return path.Base(copies.Original(found.Resource)) == path.Base(worker.ID) && !found.Startup && subpath.Within(found.Path, kept)
 	})
 	return !hasOwnData && workerpaths.CanShare(worker, owner, kept, known.Rules)
-}
-
-// hostsSharePaths reports whether none of a module's hosts is too old to give workers a kept path.
-func hostsSharePaths(ctx context.Context, q extension.Queryer, module string) (share bool, _ error) {
-	assignments, err := inventory.AssignmentsTo(ctx, q, module)
-	if err != nil {
-		return false, err
-	}
-	var nodes []string
-	for _, a := range assignments {
-		nodes = append(nodes, a.Node)
-	}
-	return store.Value[bool](ctx, q, "read the capabilities of the hosts of "+module,
-		`SELECT NOT EXISTS (SELECT FROM mesh.reports WHERE node = ANY($1) AND NOT body->'capabilities' ? $2)`,
-		nodes, schema.CapabilitySharedPaths)
 }
 
 func checkPathRule(container schema.Resource, rule api.PathRule) error {
@@ -138,7 +117,7 @@ func checkPathRule(container schema.Resource, rule api.PathRule) error {
 }
 
 // listRuleContainers returns the deployed containers, followed by those of the newest build. Before the first build, it uses the source.
-func listRuleContainers(ctx context.Context, q extension.Queryer, module string, keep bool) ([]schema.Resource, error) {
+func listRuleContainers(ctx context.Context, q extension.Queryer, module string) ([]schema.Resource, error) {
 	assignments, err := inventory.AssignmentsTo(ctx, q, module)
 	if err != nil {
 		return nil, err
@@ -148,11 +127,6 @@ func listRuleContainers(ctx context.Context, q extension.Queryer, module string,
 		last, err := delivery.ReadPushed(ctx, q, a.Node)
 		if err != nil {
 			return nil, err
-		}
-		if keep && last.Report.Node != "" && !slices.Contains(last.Report.Capabilities, schema.CapabilityWrittenFiles) {
-			return nil, &api.Error{
-				Code: api.CodeUnsupported, Message: "mesh-host on " + a.Node + " is too old to keep paths", Remedy: "upgrade it: " + compose.UpgradeHost(a.Node),
-			}
 		}
 		resources = append(resources, last.ResourcesOf(module)...)
 	}

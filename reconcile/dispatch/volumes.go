@@ -7,7 +7,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -68,7 +67,7 @@ func checkVolumeRemovable(ctx context.Context, c *extension.MethodContext, in ap
 	case len(list.Unknown) > 0:
 		return &api.Error{
 			Code: api.CodeUnsupported, Message: "mesh-host on " + in.Node + " does not report volumes",
-			Remedy: "check that its container engine runs, or upgrade the host: " + compose.UpgradeHost(in.Node),
+			Remedy: "check that its container engine runs",
 		}
 	case i < 0:
 		return &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no volume %s/%s on %s", in.Module, in.Name, in.Node), Remedy: "mesh volume ls"}

@@ -9,8 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -54,7 +52,6 @@ WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, requester)
 		err = row.Scan(&cmd.ID, &cmd.Node, &cmd.Kind, &cmd.State, &cmd.Ended, &cmd.Note, &cmd.Reason, &cmd.Message, &result)
 		cmd.Result = result
 		markFailedIfOutputTruncated(&cmd)
-		explainUnsupportedLogRequest(&cmd)
 		fmt.Fprintf(&known, "%s %s %s;", cmd.ID, cmd.State, cmd.Note)
 		return cmd, err
 	})
@@ -63,11 +60,4 @@ WHERE id = ANY($1) AND asked_by = $2 ORDER BY node, id`, ids, requester)
 	}
 	out.Known = known.String()
 	return out, nil
-}
-
-// explainUnsupportedLogRequest replaces the parse error with which an older host rejects a newer field of [command.LogsIn].
-func explainUnsupportedLogRequest(cmd *api.Command) {
-	if cmd.Kind == command.Logs.Name && cmd.Reason == command.Malformed {
-		cmd.Message = "mesh-host is too old for this request: it cannot search logs, and may not retain previous runs; upgrade it: " + compose.UpgradeHost(cmd.Node)
-	}
 }

@@ -4,17 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/data/restic"
-	"github.com/mesh-control/mesh/internal/project/mountdata"
-	"github.com/mesh-control/mesh/internal/protocol/newkeys"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/usage"
-	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -38,17 +36,20 @@ type inventoryReader struct {
 	sampler *usage.Sampler
 }
 
+// previousControllerCapabilities are read only by the controller of release 0.6, which runs beside this host during an upgrade and
+// after a rollback. Without them it would refuse the upgrade's backup, and compose the node without its applications. Add nothing
+// to the list. It can go in the release after this one, whose previous controller reads [schema.Protocol].
+var previousControllerCapabilities = []string{
+	"applications", "background-backups", "backup-retention", "backup-trials", "backup-versions", "backups", "backups-keep-new",
+	"command-secrets", "container-copies", "copy", "database-imports", "database-tools", "extra-databases", "failover", "guest-agent",
+	"internal-networks", "log-archive", "mount-data", "new-keys", "node-scans", "partial-restores", "releases", "restore-points",
+	"route-conditions", "route-passwords", "shared-paths", "signed-answers", "streams", "vm-routes", "written-files",
+}
+
 // detectCapabilities returns the node's capabilities. It pings the engine, which can be slow, so the caller
 // must not hold nodeState.mu.
 func (ir *inventoryReader) detectCapabilities(ctx context.Context) []string {
-	found := []string{
-		schema.CapabilityPasswords, schema.CapabilityCommandSecrets, schema.CapabilityCopies, schema.CapabilityExtraDatabases,
-		schema.CapabilityFailover, schema.CapabilitySignedAnswers, schema.CapabilityApplications, schema.CapabilityReleases,
-		command.CapabilityLogArchive, command.CapabilityStreams, command.CapabilityBackups, command.CapabilityKeepNew, command.CapabilityDatabaseTools,
-		command.CapabilityRestorePoints, command.CapabilityBackupVersions, command.CapabilityImports, mountdata.Capability, schema.CapabilityWrittenFiles, command.CapabilityTrials, command.CapabilityCopy,
-		command.CapabilityGuestAgent, command.CapabilityRetention, command.CapabilityPartialRestores, schema.CapabilityInternalNetworks,
-		command.CapabilityBackgroundBackups, newkeys.Capability, nodescan.Capability, schema.CapabilityRouteConditions, schema.CapabilitySharedPaths,
-	}
+	found := slices.Clone(previousControllerCapabilities)
 	if ir.engine != nil {
 		ctx, cancel := context.WithTimeout(ctx, ir.waits.ProbeTimeout)
 		defer cancel()

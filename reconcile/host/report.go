@@ -74,6 +74,7 @@ func (rp *reporter) report(ctx context.Context) schema.Report {
 			DiskFree: diskFree, MemoryFree: availableMemory(),
 		},
 	}
+	setInventory(&r, schema.InventoryProtocol, schema.Protocol)
 	setInventory(&r, schema.InventoryDevices, devices)
 	setInventory(&r, schema.InventoryCapacity, capacity.Capacity)
 	setInventory(&r, schema.InventoryUsage, used)

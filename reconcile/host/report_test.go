@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"os"
+	"slices"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/pki"
@@ -103,4 +104,26 @@ func singleFileDeclaration(t *testing.T, key ed25519.PrivateKey, epoch int64) []
 		t.Fatal(err)
 	}
 	return body
+}
+
+func TestReportSuitsThisControllerAndThePreviousOne(t *testing.T) {
+	t.Parallel()
+	public, _, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, err := Open(Config{Mesh: "test", Node: "n1", DeclarationKey: public}, NewLayout(t.TempDir()), slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer h.Close()
+	report := h.Report(t.Context())
+	if got := report.Protocol(); got != schema.Protocol {
+		t.Errorf("protocol = %d, want %d", got, schema.Protocol)
+	}
+	for _, want := range []string{"applications", "releases", "route-passwords", "shared-paths", "extra-databases", "backups"} {
+		if !slices.Contains(report.Capabilities, want) {
+			t.Errorf("capabilities = %q, want %s for the controller of release 0.6", report.Capabilities, want)
+		}
+	}
 }

@@ -63,9 +63,9 @@ func vmCapabilities() []string {
 		return nil
 	case kvmWorks.Load() || canCreateVM(vm.KVMDevice, "/proc/cpuinfo"):
 		kvmWorks.Store(true)
-		return []string{schema.CapabilityVMs, vm.CapabilityRoutes, schema.CapabilityKVM}
+		return []string{schema.CapabilityVMs, schema.CapabilityKVM}
 	}
-	return []string{schema.CapabilityVMs, vm.CapabilityRoutes}
+	return []string{schema.CapabilityVMs}
 }
 
 // kvmWorks caches only a success, because the kernel's module may be loaded later.

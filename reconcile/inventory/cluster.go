@@ -47,7 +47,7 @@ WHERE a.module = $1 AND EXISTS (SELECT FROM mesh.manifests WHERE module = $4) OR
 		case !r.Reachable:
 			status.Problem = "its node is unreachable"
 		case json.Unmarshal(r.Status, &status) != nil:
-			status.Problem = "it is not running, or its host is too old to report on it"
+			status.Problem = "it is not running, or its host has not reported on it"
 		case status.Role == clusterstatus.Leader && status.Timeline >= leader.Timeline:
 			leader, leaderIndex = status, i
 		}

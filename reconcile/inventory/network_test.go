@@ -56,7 +56,9 @@ func (f *networkFixture) diagnose(addresses string) string {
 	}
 	f.sequence++
 	report := schema.Report{Schema: 1, Node: "n1", Sequence: f.sequence, Inventory: map[string]json.RawMessage{schema.InventoryNetworks: text}}
-	f.transact(func(tx pgx.Tx) error { return inventory.Report(f.t.Context(), f.Context(), tx, report) })
+	f.transact(func(tx pgx.Tx) error {
+		return inventory.Report(f.t.Context(), f.Context(), tx, report.WithProtocol(schema.Protocol))
+	})
 	var found []string
 	for _, finding := range f.Hosts[0].SelfCheck(f.t.Context()).Findings {
 		found = append(found, finding.Severity+": "+finding.Message)

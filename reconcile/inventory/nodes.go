@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/schema"
 )
 
 var namePattern = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
@@ -99,7 +100,7 @@ func Rejoin(ctx context.Context, c *extension.Context, tx pgx.Tx, in api.NodeAdd
 		return err
 	}
 	put, err := tx.Exec(ctx, `
-UPDATE mesh.nodes SET address = $2, identity = $3, sealing_key = $4, fingerprint = $5, labels = labels || $6, signs = false,
+UPDATE mesh.nodes SET address = $2, identity = $3, sealing_key = $4, fingerprint = $5, labels = labels || $6, protocol = NULL,
   public_address = CASE WHEN address = $2 AND $7 = '' THEN public_address ELSE $7 END, remote = $8 OR (address = $2 AND remote)
 WHERE name = $1`,
 		in.Name, in.Address, in.Identity, in.SealingKey, pki.KeyFingerprint(in.SealingKey), labels, in.PublicAddress, in.Remote)
@@ -250,16 +251,28 @@ type NodeRow struct {
 	PrivateRange                         netip.Prefix // the same for every node
 	PublicAddress                        string
 	Remote                               bool
+	HostOutdated                         bool // see [compose.Node.HostOutdated]
 }
 
-const nodeColumns = `name, address, identity, sealing_key, fingerprint, labels, platform, schema, capabilities, number, public_address, remote, ` +
+const nodeColumns = `name, address, identity, sealing_key, fingerprint, labels, platform, schema, capabilities, number, public_address, remote, protocol, ` +
 	privateRangeSQL
 
 func scanNode(row pgx.CollectableRow) (NodeRow, error) {
 	var n NodeRow
+	var protocol *int
 	err := row.Scan(&n.Name, &n.Address, &n.Identity, &n.SealingKey, &n.Fingerprint, &n.Labels, &n.Platform, &n.Schema, &n.Capabilities, &n.Number,
-		&n.PublicAddress, &n.Remote, &n.PrivateRange)
+		&n.PublicAddress, &n.Remote, &protocol, &n.PrivateRange)
+	n.HostOutdated = isOutdated(protocol)
 	return n, err
+}
+
+// isOutdated interprets the column protocol, which is NULL until the node's host has reported.
+func isOutdated(protocol *int) bool { return protocol != nil && *protocol < schema.Protocol }
+
+// IsHostOutdated returns [compose.Node.HostOutdated] for one node. It is false if the node does not exist.
+func IsHostOutdated(ctx context.Context, q Queryer, node string) (bool, error) {
+	protocol, err := store.Value[*int](ctx, q, "read the protocol of node "+node, `SELECT (SELECT protocol FROM mesh.nodes WHERE name = $1)`, node)
+	return isOutdated(protocol), err
 }
 
 // Nodes returns all nodes, sorted by name.
@@ -272,7 +285,7 @@ func (n NodeRow) Compose() compose.Node {
 	return compose.Node{
 		Name: n.Name, Address: n.Address, Platform: n.Platform, Schema: n.Schema,
 		Capabilities: n.Capabilities, Fingerprint: n.Fingerprint, Number: n.Number, PrivateRange: n.PrivateRange,
-		PublicAddress: n.PublicAddress, Remote: n.Remote,
+		PublicAddress: n.PublicAddress, Remote: n.Remote, HostOutdated: n.HostOutdated,
 	}
 }
 
@@ -299,9 +312,10 @@ func SetAddress(ctx context.Context, tx pgx.Tx, node, address string) error {
 	return store.Exec(ctx, tx, "update the address of node "+node, `UPDATE mesh.nodes SET address = $2 WHERE name = $1`, node, address)
 }
 
-// SetPlatform records a node's platform, schema version and capabilities before its host has reported them.
+// SetPlatform records a node's platform, schema version and capabilities before its host has reported them. It forgets the
+// protocol, which may be that of a backup's host.
 func SetPlatform(ctx context.Context, tx pgx.Tx, node, platform string, schemaVersion int, capabilities []string) error {
 	return store.Exec(ctx, tx, "store the platform and capabilities of node "+node,
-		`UPDATE mesh.nodes SET platform = $2, schema = $3, capabilities = coalesce($4::text[], '{}') WHERE name = $1`,
+		`UPDATE mesh.nodes SET platform = $2, schema = $3, capabilities = coalesce($4::text[], '{}'), protocol = NULL WHERE name = $1`,
 		node, platform, schemaVersion, slices.Sorted(slices.Values(capabilities)))
 }

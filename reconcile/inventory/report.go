@@ -17,15 +17,16 @@ var errUnknownNode = errors.New("the mesh has no such node")
 // Report stores a node's status report if it is newer than the stored one, judged by epoch and sequence
 // number. The first report on a new broker connection always counts as newer.
 //
-// If the node's platform, schema version or capabilities changed, Report also updates the node and recomputes
+// If the node's platform, schema version, protocol or capabilities changed, Report also updates the node and recomputes
 // its declaration.
 func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
 	report = report.SeparateOutput()
 	var platform string
 	var schemaVersion int
+	var protocol *int
 	var capabilities []string
-	err := tx.QueryRow(ctx, `SELECT platform, schema, capabilities FROM mesh.nodes WHERE name = $1 FOR NO KEY UPDATE`, report.Node).
-		Scan(&platform, &schemaVersion, &capabilities)
+	err := tx.QueryRow(ctx, `SELECT platform, schema, protocol, capabilities FROM mesh.nodes WHERE name = $1 FOR NO KEY UPDATE`, report.Node).
+		Scan(&platform, &schemaVersion, &protocol, &capabilities)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return fmt.Errorf("store report from node %s: %w", report.Node, errUnknownNode)
 	}
@@ -55,12 +56,13 @@ WHERE $10 OR (r.epoch, r.sequence) < (excluded.epoch, excluded.sequence)`,
 	reported := slices.Clone(report.Capabilities)
 	slices.Sort(reported)
 	reported = slices.Compact(reported)
-	if platform != report.Agent.Platform || schemaVersion != report.Agent.Schema || !slices.Equal(reported, capabilities) {
+	protocolChanged := protocol == nil || *protocol != report.Protocol()
+	if protocolChanged || platform != report.Agent.Platform || schemaVersion != report.Agent.Schema || !slices.Equal(reported, capabilities) {
 		if reported == nil {
 			reported = []string{}
 		}
-		_, err := tx.Exec(ctx, `UPDATE mesh.nodes SET platform = $2, schema = $3, capabilities = $4, signs = signs OR $5 = ANY($4) WHERE name = $1`,
-			report.Node, report.Agent.Platform, report.Agent.Schema, reported, schema.CapabilitySignedAnswers)
+		_, err := tx.Exec(ctx, `UPDATE mesh.nodes SET platform = $2, schema = $3, capabilities = $4, protocol = $5 WHERE name = $1`,
+			report.Node, report.Agent.Platform, report.Agent.Schema, reported, report.Protocol())
 		if err != nil {
 			return fmt.Errorf("update capabilities of node %s: %w", report.Node, err)
 		}
@@ -71,6 +73,11 @@ WHERE $10 OR (r.epoch, r.sequence) < (excluded.epoch, excluded.sequence)`,
 			err = c.Desired.Invalidate(ctx, tx, report.Node)
 		}
 		if err != nil {
+			return err
+		}
+	}
+	if isOutdated(protocol) && protocolChanged { // the scheduler has avoided the node
+		if err := enqueuePlacement(ctx, c, tx); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/mesh-control/mesh/internal/bus"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
@@ -22,6 +23,9 @@ func (n *Machine) Execute(handler func(command.Order) command.Answer) {
 		n.publishAttested(command.Topic, handler(order))
 	})
 }
+
+// ReceiveScans makes the handler of [Machine.Execute] get the scans for data outside volumes too.
+func (n *Machine) ReceiveScans() { testenv.SkipScans(n.m.T, n.m.Pool, n.Name, false) }
 
 // ReportJob sends the status of a job's run, as a host does.
 func (n *Machine) ReportJob(status command.JobStatus) { n.publishAttested(command.JobTopic, status) }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -17,20 +18,22 @@ type Machine struct {
 	Sealing  []byte // private sealing key
 	Identity ed25519.PrivateKey
 	Sequence int64 // sequence number of the last report
+	Protocol int   // in every report; Mesh.Machine sets the current one
 
 	m    *Mesh
 	conn *bus.Conn
 }
 
-// Machine returns a fake host that has not joined the mesh.
+// Machine returns a fake host that has not joined the mesh. It gets no scans for data outside volumes; see [Machine.ReceiveScans].
 func (m *Mesh) Machine(name string) *Machine {
 	m.T.Helper()
 	sealing, public, err := pki.NewSealingKey()
 	if err != nil {
 		m.T.Fatal(err)
 	}
+	testenv.SkipScans(m.T, m.Pool, name, true)
 	identity := Key(m.T)
-	return &Machine{m: m, Name: name, Sealing: sealing, Identity: identity, Keys: api.NodeAddIn{
+	return &Machine{m: m, Name: name, Sealing: sealing, Identity: identity, Protocol: schema.Protocol, Keys: api.NodeAddIn{
 		Name: name, Address: "10.0.0." + name[1:], Identity: identity.Public().(ed25519.PublicKey), SealingKey: public,
 	}}
 }
@@ -70,7 +73,7 @@ func (n *Machine) Report(fillFn func(*schema.Report)) {
 
 // Send publishes a report with this node's routing key, even if the report names another node.
 func (n *Machine) Send(report schema.Report) {
-	n.m.Publish(n.conn, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport(n.Name), Type: "report"}, report)
+	n.m.Publish(n.conn, bus.Message{Exchange: bus.Answers, Key: bus.KeyReport(n.Name), Type: "report"}, report.WithProtocol(n.Protocol))
 }
 
 // Listen consumes the node's declarations, verifies their signatures and passes them to the handler.

@@ -65,7 +65,7 @@ func newSeed(t testing.TB, nodes, modules int) *seed {
 		s.add("mesh.nodes", row{
 			"name": SeededNode(i), "address": fmt.Sprintf("10.1.%d.%d", i/250, i%250+1), "identity": fmt.Sprintf(`\x%x`, key),
 			"sealing_key": fmt.Sprintf(`\x%x`, key), "fingerprint": pki.KeyFingerprint(key), "platform": "linux/amd64", "schema": 1,
-			"labels": map[string]string{"zone": []string{"eu", "us"}[i%2]}, "capabilities": seededCapabilities,
+			"labels": map[string]string{"zone": []string{"eu", "us"}[i%2]}, "capabilities": seededCapabilities, "protocol": schema.Protocol,
 		})
 	}
 	s.add("catalogue.repositories", row{"url": Repository, "state": "ok", "modules": modules, "last_checked": s.now, "last_success": s.now})
@@ -84,7 +84,7 @@ func newSeed(t testing.TB, nodes, modules int) *seed {
 	return s
 }
 
-var seededCapabilities = []string{schema.CapabilityContainers, schema.CapabilityReleases, schema.CapabilityApplications}
+var seededCapabilities = []string{schema.CapabilityContainers}
 
 func (s *seed) add(table string, r row) {
 	if s.rows[table] == nil {

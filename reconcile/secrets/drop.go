@@ -19,7 +19,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // dropTimeout limits the wait for a provider to delete one database.
@@ -100,14 +99,8 @@ func DropCommand(ctx context.Context, q extension.Queryer, mesh compose.Mesh, d 
 		d.Node = cmp.Or(cluster.Contact(""), members[0])
 	}
 	grants := mesh.SharedGrants(d.Provider, d.Node, d.Provision)
-	node := slices.IndexFunc(mesh.Nodes, func(n compose.Node) bool { return n.Name == d.Node })
-	switch {
-	case node < 0 || grants == "":
+	if grants == "" || !slices.ContainsFunc(mesh.Nodes, func(n compose.Node) bool { return n.Name == d.Node }) {
 		return nil, nil
-	case !slices.Contains(mesh.Nodes[node].Capabilities, schema.CapabilityReleases):
-		return nil, &api.Error{
-			Code: api.CodeUnsupported, Message: "mesh-host on " + d.Node + " is too old to drop databases", Remedy: compose.UpgradeHost(d.Node),
-		}
 	}
 	return &extension.Command{
 		Node: d.Node, Kind: command.DropDatabase.Name, Payload: command.DropDatabaseIn{Grants: grants, Owner: d.Module, Database: d.Name},

@@ -60,11 +60,11 @@ func manifestOf(x *Expansion) schema.Manifest {
 }
 
 // release composes an expansion for a node. A config value that starts with "sealed" is secret.
-func release(t *testing.T, x *Expansion, config map[string]string, capabilities ...string) (map[string]schema.Resource, []api.Blocked) {
+func release(t *testing.T, x *Expansion, config map[string]string) (map[string]schema.Resource, []api.Blocked) {
 	t.Helper()
 	ingress := schema.Manifest{Schema: 1, Module: schema.IngressModule, Provides: []schema.Provision{{Name: schema.IngressProvision}}}
 	in := compose.Input{Node: "n1", Config: map[string][]compose.Variable{}, Mesh: compose.Mesh{
-		Nodes:       []compose.Node{{Name: "n1", Capabilities: append(capabilities, schema.CapabilityApplications, schema.CapabilityReleases)}},
+		Nodes:       []compose.Node{{Name: "n1"}},
 		Assignments: []compose.Assignment{{Module: "shop", Node: "n1"}},
 		Manifests:   map[string]compose.Manifest{"shop": {Digest: "sha256:1", Document: manifestOf(x)}, "ingress": {Digest: "sha256:2", Document: ingress}},
 	}}
@@ -127,10 +127,7 @@ secrets:
 	config := map[string]string{
 		"PASSWORD": "sealed", "file.key": "sealed", "LEVEL": "${debug}", "EMPTY": "", "env.web.FILE": "changed", "env.missing.KEY": "k", "STRIPE_KEY": "sealed",
 	}
-	if _, blocked = release(t, x, config); len(blocked) != 1 || blocked[0].Reason != compose.SchemaTooNew {
-		t.Errorf("blocked on a host that cannot expand commands = %+v, want SchemaTooNew", blocked)
-	}
-	got, blocked := release(t, x, config, schema.CapabilityCommandSecrets)
+	got, blocked := release(t, x, config)
 	wantJSON(t, "blocked", blocked, "null")
 	wantJSON(t, "web's env", got["web"].Env, `{"ALT":"on","COMMITTED":"yes","EMPTY":"b","FILE":"changed","KEY":"k",`+
 		`"NESTED":"{\"a\":\"100%7D\"}","OTHER":"kept","PLAIN":"${debug}/${LITERAL}"}`)

@@ -77,7 +77,7 @@ func (n *node) apply(manifest schema.Manifest, secrets []compose.Secret, config 
 		Node: n.name, Secrets: secrets, Config: map[string][]compose.Variable{"shop": config},
 		Mesh: compose.Mesh{
 			Nodes: []compose.Node{{Name: n.name, Fingerprint: n.identity.Public(n.name).Fingerprint,
-				Capabilities: []string{"container-runtime", schema.CapabilityApplications, schema.CapabilityReleases, schema.CapabilityCommandSecrets}}},
+				Capabilities: []string{"container-runtime"}}},
 			Assignments: []compose.Assignment{{Module: "shop", Node: n.name}},
 			Manifests:   map[string]compose.Manifest{"shop": {Digest: schema.Digest(mustMarshalJSON(t, manifest)), Document: manifest}},
 		},

@@ -12,9 +12,6 @@ import (
 // directories. It travels in the archive, so builders and manifests need not know of it. The host does not copy it.
 const ListFile = ".mesh-data.json"
 
-// Capability is reported by a host that protects data. An older one syncs every file as source.
-const Capability = "mount-data"
-
 // HeaderBytes is how much of a file [IsDatabaseFile] needs.
 const HeaderBytes = 512
 

@@ -1,9 +1,6 @@
 // Package newkeys holds what the CLI, the installer, the controller and the hosts share about replacing a mesh's keys.
 package newkeys
 
-// Capability is reported by a host that keeps its containers and volumes when it is given another declaration key.
-const Capability = "new-keys"
-
 // BackupKey is the part of a recovery key that a mesh stores. It cannot decrypt a backup of the mesh.
 type BackupKey struct {
 	Recipient string `json:"recipient"` // the public key

@@ -6,9 +6,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// CapabilityRoutes means that a host changes the routes of a running VM. Older hosts replace its container.
-const CapabilityRoutes = "vm-routes"
-
 // SameGuest reports whether two versions of a routed VM's container are the same to the guest. The guest never sees the
 // routes: their ports are in the [Config], and a host name that the user data refers to is in a file.
 func SameGuest(a, b schema.Resource) bool {

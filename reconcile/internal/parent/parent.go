@@ -58,6 +58,8 @@ type Release struct {
 	KeepsProtection bool
 	// RefusesPlaintext is set for the draft of a deploy or an added replica. Other drafts have versions that have run on the node.
 	RefusesPlaintext bool
+	// Reverts is set for the draft of a rollback, stop or start, which an outdated host gets too.
+	Reverts bool
 }
 
 // Config lets a change set variables that have no effect on the module's builds so far. It is for variables that belong to a commit

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/protocol/newkeys"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -99,9 +98,9 @@ func findObstacles(nodes []nodeState) (obstacles []string) {
 		if node.runsControlPlane() {
 			controlPlane = append(controlPlane, node.Name)
 		}
-		if node.pushed.Generation > 0 && !slices.Contains(node.Capabilities, newkeys.Capability) {
-			obstacles = append(obstacles, fmt.Sprintf("mesh-host on %s would no longer recognise its containers: run %s, or mesh node forget %[1]s",
-				node.Name, compose.UpgradeHost(node.Name)))
+		if node.pushed.Generation > 0 && node.HostOutdated {
+			refusal := compose.HostOutdatedError(node.Name)
+			obstacles = append(obstacles, fmt.Sprintf("%s: run %s, or mesh node forget %s", refusal.Message, refusal.Remedy, node.Name))
 		}
 		if node.pushed.Suspended != "" {
 			obstacles = append(obstacles, fmt.Sprintf("node %s is %s: run mesh node resume %[1]s", node.Name, node.pushed.Suspended))

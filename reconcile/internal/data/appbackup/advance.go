@@ -208,7 +208,7 @@ func (r *run) concludeBackup() {
 		r.State = api.RunFailed
 		r.Message = nothingSaved
 	}
-	r.addToMessage(slices.Concat(r.Notes, r.meshGaps()))
+	r.addToMessage(r.Notes)
 }
 
 // finishChange ends the hold of a restore or move, and adds to its message what the operator must know or do.

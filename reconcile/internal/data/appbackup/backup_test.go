@@ -209,8 +209,8 @@ func TestInvalidRequestsAreRefused(t *testing.T) {
 	} {
 		wantError(m, api.BackupMove, in, want)
 	}
-	m.exec(`UPDATE mesh.nodes SET capabilities = '{}' WHERE name = 'n1'`)
-	wantError(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}, "mesh-host on n1 is too old")
+	m.exec(`UPDATE mesh.nodes SET protocol = 0 WHERE name = 'n1'`)
+	wantError(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}, "mesh-host on n1 is from an earlier release")
 	m.wantLayout(original)
 }
 

@@ -16,7 +16,6 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -51,17 +50,12 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	if err := r.allowPause(ctx, tx, *s, &in); err != nil {
 		return err
 	}
-	if err := r.addBackgroundFields(ctx, tx, s, &in); err != nil {
-		return err
+	if r.By == scheduleCaller {
+		in.Background = true
+		in.DumpOnly = s.DumpOnly
+		in.FromDumps = s.FromDumps
 	}
-	if s.Action == command.RestoreRevert.Name && r.Exposed {
-		if in.KeepNew, err = hasCapability(ctx, tx, s.host(), command.CapabilityKeepNew); err != nil {
-			return err
-		}
-		if !in.KeepNew {
-			r.Notes = append(r.Notes, "anything that was written to the new data on "+s.Node+" is discarded, because its host is too old to keep it")
-		}
-	}
+	in.KeepNew = s.Action == command.RestoreRevert.Name && r.Exposed
 	if err := r.addRetention(ctx, tx, *s, &in); err != nil {
 		return err
 	}
@@ -112,7 +106,7 @@ func (r runner) resolveParts(ctx context.Context, tx pgx.Tx, s step) (parts []co
 		if err := r.checkNothingVanished(ctx, tx); err != nil {
 			return nil, err
 		}
-		return indexParts(ctx, tx, s.host(), r.Saved)
+		return indexParts(r.Saved), nil
 	}
 	for _, planned := range s.Parts {
 		part := command.BackupPart{BackupPart: planned}
@@ -161,26 +155,18 @@ func (r *run) original(part api.BackupPart) api.BackupPart {
 func (r runner) seal(ctx context.Context, tx pgx.Tx, s step, access command.BackupAccess) (schema.Sealed, error) {
 	s.Node = s.host()
 	var key []byte
-	var capabilities []string
-	err := tx.QueryRow(ctx, `SELECT sealing_key, capabilities FROM mesh.nodes WHERE name = $1`, s.Node).Scan(&key, &capabilities)
+	err := tx.QueryRow(ctx, `SELECT sealing_key FROM mesh.nodes WHERE name = $1`, s.Node).Scan(&key)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return schema.Sealed{}, api.NoNode(s.Node)
 	case err != nil:
-		return schema.Sealed{}, fmt.Errorf("read the key and capabilities of node %s: %w", s.Node, err)
-	case !slices.Contains(capabilities, command.CapabilityBackups):
-		return schema.Sealed{}, survey.HostTooOldError(s.Node)
+		return schema.Sealed{}, fmt.Errorf("read the key of node %s: %w", s.Node, err)
 	}
 	encoded, err := json.Marshal(access)
 	if err != nil {
 		return schema.Sealed{}, err
 	}
 	return pki.Seal(key, pki.SealInfo(r.Mesh, s.Node, pki.KeyFingerprint(key), r.Module, s.Action, "1"), encoded)
-}
-
-func hasCapability(ctx context.Context, q extension.Queryer, node, capability string) (has bool, err error) {
-	return store.Value[bool](ctx, q, "read the capabilities of node "+node,
-		`SELECT EXISTS (SELECT FROM mesh.nodes WHERE name = $1 AND $2 = ANY(capabilities))`, node, capability)
 }
 
 // commandStatus is what a node has done with a command so far.

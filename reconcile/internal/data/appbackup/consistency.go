@@ -27,18 +27,8 @@ func (s settings) pauseSeconds(module string) int {
 	return defaultPauseSeconds
 }
 
-// allowPause lets a save pause the module. For an older host, it removes the fields that the host would refuse.
+// allowPause lets a save pause the module.
 func (r runner) allowPause(ctx context.Context, tx pgx.Tx, s step, in *command.BackupIn) error {
-	supported, err := hasCapability(ctx, tx, s.host(), command.CapabilityRestorePoints)
-	if err != nil {
-		return err
-	}
-	if !supported {
-		for i := range in.Parts {
-			in.Parts[i].Live, in.Parts[i].Roles = "", nil
-		}
-		return nil
-	}
 	if s.Action != command.BackupSave.Name || s.Precopy {
 		return nil
 	}

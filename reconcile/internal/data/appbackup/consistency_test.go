@@ -101,21 +101,21 @@ func TestDoctorWarnsOfANodeThatHasNotReachedADirectoryTarget(t *testing.T) {
 	m.wantFindings()
 }
 
-func TestDoctorNamesANodeWithDataUntilItsHostIsUpgraded(t *testing.T) {
-	const warning = "backup.host: n2 has data, but lacks restic or has an older mesh-host, so deploys there can fail for lack of a restore point"
+func TestDoctorNamesANodeWithDataUntilItHasRestic(t *testing.T) {
+	const warning = "backup.host: n2 has data, but lacks restic, so deploys there can fail for lack of a restore point"
 	m := newMesh(t)
-	setOld := func(node string, old bool) {
-		m.hosts[node].old = old
+	setLacksRestic := func(node string, lacks bool) {
+		m.hosts[node].lacksRestic = lacks
 		m.hosts[node].report()
 	}
-	setOld("n3", true) // has no data
+	setLacksRestic("n3", true) // has no data
 	m.wantFindings()
-	setOld("n2", true)
+	setLacksRestic("n2", true)
 	m.wantFindings(warning)
 	do(m, api.BackupTargetRemove, api.None{})
 	do(m, api.BackupPolicySet, api.BackupPolicy{Keep: api.BackupRetention{Last: 1}, Exclude: []string{"*"}})
 	m.wantFindings(warning)
-	setOld("n2", false)
+	setLacksRestic("n2", false)
 	m.wantFindings()
 }
 

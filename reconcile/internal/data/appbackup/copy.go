@@ -29,7 +29,7 @@ func PlanCopy(ctx context.Context, tx pgx.Tx, in api.TunnelCopyIn) (data api.Bac
 	if err != nil {
 		return data, grant, err
 	}
-	if err := cmp.Or(p.CheckNodes(node), p.CheckCapability(node, command.CapabilityCopy, "to copy files"), moduledata.CheckNotHeld(ctx, tx, in.Module)); err != nil {
+	if err := cmp.Or(p.CheckNodes(node), moduledata.CheckNotHeld(ctx, tx, in.Module)); err != nil {
 		return data, grant, err
 	}
 	manifest := p.Deployed[in.Module][node]

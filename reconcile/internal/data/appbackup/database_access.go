@@ -96,7 +96,7 @@ func (p *planner) chooseDatabase(ref api.DatabaseRef) (api.BackupPart, error) {
 	}
 }
 
-// importingHost returns the node that reaches the data in a place, unless it lacks [command.CapabilityImports].
+// importingHost returns the node that reaches the data in a place.
 func (p *planner) importingHost(place string) (compose.Node, error) {
 	if err := p.CheckNodes(place); err != nil {
 		return compose.Node{}, err
@@ -104,12 +104,6 @@ func (p *planner) importingHost(place string) (compose.Node, error) {
 	if place == dbcluster.AllMembers {
 		place = p.Cluster.Contact("")
 	}
-	for _, node := range p.Mesh.Nodes {
-		if node.Name == place && slices.Contains(node.Capabilities, command.CapabilityImports) {
-			return node, nil
-		}
-	}
-	return compose.Node{}, &api.Error{
-		Code: api.CodeUnsupported, Message: "mesh-host on " + place + " is too old to open, export or import a database", Remedy: "upgrade it: " + compose.UpgradeHost(place),
-	}
+	i := slices.IndexFunc(p.Mesh.Nodes, func(n compose.Node) bool { return n.Name == place })
+	return p.Mesh.Nodes[i], nil
 }

@@ -53,18 +53,15 @@ func TestRemovalDeletesOnlyWhatItHasSaved(t *testing.T) {
 	}
 }
 
-func TestDeletionOnAnOlderHostNeedsNoBackup(t *testing.T) {
+func TestDeletionOnAnOutdatedHostNeedsItsUpgrade(t *testing.T) {
 	m := newRemovableMesh(t)
 	m.hosts["n3"].old = true
 	m.addOldVolume()
 	_, err := api.VolumeRemoveWithBackup.Do(t.Context(), m, removeOldVolume)
-	wantRemedy(t, err, "--no-backup")
+	wantRemedy(t, err, "mesh deploy host --no-build")
 	_, err = api.OperationRemove.Do(t.Context(), m, removeWithData)
-	wantRemedy(t, err, "--no-backup")
+	wantRemedy(t, err, "mesh deploy host --no-build")
 	m.wantNoLostWrites()
-	m.finishOperation(do(m, api.OperationRemove, api.RemoveIn{Module: "shop", DeleteData: true, NoBackup: true}), api.OperationSucceeded)
-	m.wantShopData()
-	m.wantPoints()
 }
 
 func TestRemovedVolumeReturnsWithoutTouchingTheOneInUse(t *testing.T) {

@@ -55,7 +55,7 @@ UPDATE mesh.due_backups SET failures = failures + 1, start_at = mesh.mesh_now() 
 WHERE module = $1`, module, firstRetryDelay, maxRetryDelay)
 }
 
-// resumeDue schedules another attempt for a backup that has given way to a release.
+// resumeDue schedules another attempt for a backup that has given way to a release, or waits for the upgrade of a host.
 func resumeDue(ctx context.Context, tx pgx.Tx, module string) error {
 	return store.Exec(ctx, tx, "schedule another backup of "+module,
 		`UPDATE mesh.due_backups SET start_at = mesh.mesh_now() + $2::interval WHERE module = $1`, module, resumeDelay)

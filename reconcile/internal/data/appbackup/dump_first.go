@@ -50,19 +50,3 @@ func (r *run) useDumps(dump step, dumped []api.BackupPart) {
 	upload.FromDumps = true
 	upload.Parts = slices.Concat(dumped, slices.DeleteFunc(upload.Parts, isDatabase))
 }
-
-// addBackgroundFields sets the fields of a scheduled run's command that its host supports. An older host takes a dump for a pre-copy.
-func (r *run) addBackgroundFields(ctx context.Context, q extension.Queryer, s *step, in *command.BackupIn) error {
-	if r.By != scheduleCaller {
-		return nil
-	}
-	supported, err := hasCapability(ctx, q, s.host(), command.CapabilityBackgroundBackups)
-	if err != nil {
-		return err
-	}
-	s.DumpOnly = s.DumpOnly && supported
-	in.Background = supported
-	in.DumpOnly = s.DumpOnly
-	in.FromDumps = s.FromDumps
-	return nil
-}

@@ -33,10 +33,4 @@ func TestEmptiedVolumeKeepsItsLastFullBackup(t *testing.T) {
 	backUp(0, true)
 	backUp(0, false)
 	m.wantFindings()
-
-	backUp(100, false)
-	m.hosts["n1"].savedBytes = 0
-	m.downgradeHost("n2")
-	m.wantExpiry("shop", 2, 0)
-	m.wantExpiry("shop", 3, 0)
 }

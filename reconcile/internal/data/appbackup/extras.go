@@ -7,7 +7,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/data/backupindex"
@@ -17,31 +16,16 @@ import (
 )
 
 // indexParts returns the parts that a node records as a backup.
-func indexParts(ctx context.Context, q extension.Queryer, node string, saved []api.BackupPart) (parts []command.BackupPart, _ error) {
-	supported, err := hasCapability(ctx, q, node, schema.CapabilityExtraDatabases)
-	if err != nil {
-		return nil, err
-	}
+func indexParts(saved []api.BackupPart) (parts []command.BackupPart) {
 	for _, part := range backupindex.Flatten(saved) {
-		part.ICU = part.ICU && supported // the dump itself has the collation
 		parts = append(parts, command.BackupPart{BackupPart: part})
 	}
-	return parts, nil
+	return parts
 }
 
-// prepareExtras tells a node whether a database's tool has extra databases. It fails if the node would lose those of a dump, or
-// its collation.
+// prepareExtras tells a node whether a database's tool has extra databases.
 func prepareExtras(ctx context.Context, q extension.Queryer, node string, part *command.BackupPart) error {
-	supported, err := hasCapability(ctx, q, node, schema.CapabilityExtraDatabases)
-	switch {
-	case err != nil:
-		return err
-	case !supported && (part.ICU || len(part.Extras) > 0):
-		return &api.Error{
-			Code: api.CodeUnsupported, Message: fmt.Sprintf("mesh-host on %s is too old to restore the collation and extra databases of %s", node, part),
-			Remedy: "upgrade it: " + compose.UpgradeHost(node),
-		}
-	case !supported, part.Tool == "":
+	if part.Tool == "" {
 		return nil
 	}
 	manifest, _, err := deployedVersion(ctx, q, part.Provider, node)
@@ -52,37 +36,23 @@ func prepareExtras(ctx context.Context, q extension.Queryer, node string, part *
 	return nil
 }
 
-// checkSavesExtras fails a save that would omit the extra databases of a deployed module, because their provider or its host has been
-// rolled back.
+// checkSavesExtras fails a save that would omit the extra databases of a deployed module, because their provider has been rolled back.
 func checkSavesExtras(ctx context.Context, q extension.Queryer, module string, s step, part command.BackupPart) error {
-	if s.Action != command.BackupSave.Name || part.ToolHasExtras {
-		return nil
-	}
-	supported, err := hasCapability(ctx, q, s.host(), schema.CapabilityExtraDatabases)
-	if err != nil {
-		return err
-	}
-	if supported && part.Tool == "" {
+	if s.Action != command.BackupSave.Name || part.Tool == "" || part.ToolHasExtras {
 		return nil
 	}
 	replicas, err := inventory.AssignmentsTo(ctx, q, module)
 	if err != nil {
 		return err
 	}
-	provision, remedy := survey.PostgresProvision, compose.UpgradeHost(s.host())
-	if part.Tool != "" {
-		provision = optionalproviders.Provision(part.Provider)
-	}
-	if supported {
-		remedy = "mesh deploy " + part.Provider
-	}
+	provision := optionalproviders.Provision(part.Provider)
 	for _, replica := range replicas {
 		manifest, _, err := deployedVersion(ctx, q, module, replica.Node)
 		if err != nil {
 			return err
 		}
 		if slices.ContainsFunc(manifest.Requires, func(r schema.Requirement) bool { return r.Name == provision && len(r.ExtraDatabases()) > 0 }) {
-			return failure(fmt.Sprintf("%s on %s, or its host, is too old to save extra databases; upgrade it: %s", part.Provider, s.host(), remedy))
+			return failure(fmt.Sprintf("%s on %s is too old to save extra databases; upgrade it: mesh deploy %[1]s", part.Provider, s.host()))
 		}
 	}
 	return nil

@@ -30,13 +30,12 @@ func TestIndexListsTheSnapshotOfEachExtraDatabase(t *testing.T) {
 }
 
 func TestExtraDatabaseIsNeverOmittedSilently(t *testing.T) {
-	m := newMesh(t) // its hosts do not support extra databases
+	m := newMesh(t)
 	m.backUp()
 	index := &m.stored["shop"][0]
 	index.Parts[0].Extras = []api.ExtraDatabase{{Name: "queue", Snapshot: "0"}}
 	index.Parts = backupindex.Flatten(index.Parts)
 	m.finish(do(m, api.BackupScan, api.BackupModuleIn{Module: "shop"}))
-	wantError(m, api.BackupRestore, restoreOf(""), "too old to restore the collation and extra databases")
 	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunFailed, "shop__queue has disappeared", "--allow-empty")
 	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop", AllowEmpty: true}).Runs[0], api.RunSucceeded)
 

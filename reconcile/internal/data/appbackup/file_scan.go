@@ -21,7 +21,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
-	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -42,8 +41,7 @@ func (f *fileScan) start(ctx context.Context, c *extension.Context, tx pgx.Tx, s
 	isContainer := func(r schema.Resource) bool { return r.Type == schema.TypeContainer }
 	f.Commands = map[string]string{}
 	for _, node := range slices.Sorted(maps.Keys(s.Deployed[r.Module])) {
-		canScan := s.CheckNodes(node) == nil && s.CheckCapability(node, nodescan.Capability, "") == nil
-		if !canScan || !slices.ContainsFunc(s.Deployed[r.Module][node].Resources, isContainer) {
+		if s.CheckNodes(node) != nil || !slices.ContainsFunc(s.Deployed[r.Module][node].Resources, isContainer) {
 			continue
 		}
 		id, err := c.Commands.Enqueue(ctx, tx, extension.Command{

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
@@ -15,6 +16,7 @@ import (
 func (m *mesh) writeOutsideVolumes(node, path string) (volume string) {
 	h := m.hosts[node]
 	container := container(h.running.ResourcesOf("shop")).ID
+	testenv.SkipScans(h.t, h.Store, h.name, false)
 	h.unreported = []written.Path{{Resource: container, Path: path, Files: 1, Storable: true}}
 	h.report()
 	volume = written.VolumeName(container[len("shop/"):], path)
@@ -89,6 +91,7 @@ func TestBackupWithoutTheFilesOfCopiesIsIncomplete(t *testing.T) {
 			m.backUp()
 			h := m.hosts["n1"]
 			tt.found.Resource = container(h.running.ResourcesOf("shop")).ID + ".2"
+			testenv.SkipScans(t, h.Store, h.name, false)
 			h.unreported = []written.Path{tt.found}
 			h.report()
 

@@ -75,7 +75,7 @@ func (p *planner) planFromModule(ctx context.Context, in api.RestoreIn, backup a
 		if !slices.ContainsFunc(backup.Parts, func(part api.BackupPart) bool { return part.Node == s.Node }) {
 			notes = append(notes, fmt.Sprintf("%s receives the password of all backups of %s", s.Node, in.FromModule))
 		}
-		if err := cmp.Or(p.checkSupportsTrials(s.Node), p.checkSourceUntouched(ctx, in, s)); err != nil {
+		if err := cmp.Or(p.CheckNodes(s.Node), p.checkSourceUntouched(ctx, in, s)); err != nil {
 			return nil, nil, err
 		}
 	}

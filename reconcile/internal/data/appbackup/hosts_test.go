@@ -19,13 +19,13 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/internal/test/history"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/data/datagate"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
-	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -73,14 +73,14 @@ type host struct {
 	points map[string]string // by snapshot: the restore point on this host that has it
 
 	hasTarget    bool // on the disk of its data
-	old          bool // it lacks [command.CapabilityRestorePoints]
+	old          bool // it reports no protocol
 	lacksRestic  bool
 	live         api.LiveCause    // of each part that it saves
 	savedBytes   int64            // likewise
 	trial        command.TrialOut // the result of each trial
 	evicted      []string         // the points that it reports as evicted
 	pauseSeconds int              // of its last save
-	unreported   []written.Path   // the result of a scan for a backup; if nil, it lacks [nodescan.Capability]
+	unreported   []written.Path   // the result of a scan for a backup; see testenv.SkipScans
 }
 
 type savedPart struct{ run, name string }
@@ -99,6 +99,7 @@ func (m *mesh) addHost(name string) {
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
 		return inventory.PutNode(ctx, tx, api.NodeAddIn{Name: name, Address: "10.0.0." + name[1:], Identity: make([]byte, 32), SealingKey: public})
 	})
+	testenv.SkipScans(m.t, m.Store, name, true)
 	h.report()
 }
 
@@ -343,21 +344,13 @@ func (h *host) report() {
 	r := schema.Report{
 		Schema: 1, Node: h.name, Epoch: max(1, h.declared.Epoch), Sequence: h.sequence, Seen: h.declared.Generation, Applied: h.complete,
 		Agent: schema.Agent{Schema: 1, Platform: "linux/amd64", Clock: h.Now()}, Inventory: map[string]json.RawMessage{},
-		Capabilities: []string{
-			schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, command.CapabilityBackups, command.CapabilityKeepNew,
-			command.CapabilityDatabaseTools, command.CapabilityCopy,
-		},
+		Capabilities: []string{schema.CapabilityContainers},
 	}
 	if !h.old {
-		r.Capabilities = append(r.Capabilities, schema.CapabilityPasswords, schema.CapabilityRouteConditions)
-		r.Capabilities = append(r.Capabilities, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityImports, command.CapabilityTrials,
-			command.CapabilityRetention, command.CapabilityPartialRestores, command.CapabilityBackgroundBackups)
+		r = r.WithProtocol(schema.Protocol)
 	}
-	if !h.old && !h.lacksRestic {
+	if !h.lacksRestic {
 		r.Capabilities = append(r.Capabilities, command.CapabilityFileLimit)
-	}
-	if h.unreported != nil {
-		r.Capabilities = append(r.Capabilities, nodescan.Capability)
 	}
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
 		r.Outcome = api.NodeRolledBack
@@ -443,6 +436,9 @@ func (h *host) execute(c pendingCommand) {
 
 // runBackupCommand does to the lists of writes what package appdata does to databases and files.
 func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.BackupOut, err error) {
+	if h.old {
+		h.t.Errorf("%s got %s, want no backup command on an outdated host", h.name, kind)
+	}
 	h.open(in.Access, &h.access)
 	h.commands[kind] = in
 	if in.KeepDatabases {
@@ -453,9 +449,6 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 	}
 	for _, part := range in.Parts {
 		part.Snapshot = cmp.Or(in.Upload, part.Snapshot)
-		if h.old && (in.Point != "" || in.PauseSeconds != 0 || part.Live != "" || in.Background || in.DumpOnly) {
-			return out, errors.New("unknown field")
-		}
 		if h.lacksRestic && part.Kind != api.PartDatabase {
 			return out, errors.New("restic is not installed")
 		}

@@ -32,7 +32,7 @@ func TestImportIsARestoreWithAPointAndNeedsNoTarget(t *testing.T) {
 
 	m.hosts["n2"].old = true
 	m.hosts["n2"].report()
-	wantError(m, api.BackupImport, in, "too old")
+	wantError(m, api.BackupImport, in, "is from an earlier release")
 }
 
 func TestLongImportIntoAClusterUsesTheMemberThatHasTheDump(t *testing.T) {

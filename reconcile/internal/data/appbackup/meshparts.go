@@ -11,21 +11,16 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
 // recoverySteps returns the steps that add to the mesh's own backup what a recovery needs. node saves the state, and they follow
-// that, so they include everything that it refers to. If one fails, the run fails but records the other parts. Those of an old host
-// are skipped.
+// that, so they include everything that it refers to. If one fails, the run fails but records the other parts.
 func (p *planner) recoverySteps(node string) (steps []step) {
 	add := func(node string, names ...string) {
 		s := step{Action: command.BackupSave.Name, Node: node, Optional: true}
 		for _, name := range names {
 			s.Parts = append(s.Parts, api.BackupPart{Kind: api.PartMesh, Name: name, Node: node})
-		}
-		if p.CheckCapability(node, command.CapabilityRestorePoints, "to back up images and repositories") != nil {
-			s.State = api.StepSkipped
 		}
 		steps = append(steps, s)
 	}
@@ -86,16 +81,6 @@ func (s *service) meshImages(c *extension.Context) api.File {
 			return r.save(ctx, tx)
 		})
 	}
-}
-
-// meshGaps describes the parts of the mesh's backup that were skipped.
-func (r *run) meshGaps() (gaps []string) {
-	for _, s := range r.Plan {
-		if r.Module == api.MeshBackups && s.State == api.StepSkipped {
-			gaps = append(gaps, "it lacks the "+api.DescribeParts(s.Parts)+", because mesh-host on "+s.Node+" is too old; "+compose.UpgradeHost(s.Node)+" upgrades it")
-		}
-	}
-	return gaps
 }
 
 // isPartialMeshBackup reports whether the run lacks something that a recovery needs, and so must not make the complete backups expire.

@@ -11,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -63,6 +62,11 @@ func (p *planner) planBackup(r *run) error {
 	steps = slices.Insert(steps, len(steps)-1, p.escrowSteps(module)...) // before the record
 	if module == api.MeshBackups {
 		steps = slices.Insert(steps, 1, p.recoverySteps(parts[0].Node)...)
+	}
+	for _, s := range steps {
+		if err := p.CheckHostsCurrent(s.Parts); err != nil {
+			return err
+		}
 	}
 	steps = append(steps, expire)
 	r.Plan = steps
@@ -130,7 +134,11 @@ func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
 		return nil, err
 	}
 	for _, part := range parts {
-		if err := p.CheckNodes(part.Node); err != nil {
+		err := p.CheckNodes(part.Node)
+		if isHostOutdated(err) {
+			return nil, err
+		}
+		if err != nil {
 			return nil, &api.Error{Code: api.CodeBlocked, Message: err.Error(), Remedy: "if the node is lost, use mesh backup restore with the same flags"}
 		}
 		switch {
@@ -311,14 +319,6 @@ func (p *planner) planChange(ctx context.Context, c change) (steps []step, err e
 		}
 		if err := p.CheckNodes(t.node); err != nil {
 			return nil, err
-		}
-		if t.Kind == api.PartDatabase && t.node != dbcluster.AllMembers {
-			if _, err := databaseTool(ctx, p.q, t.Provider, t.node); err != nil {
-				return nil, err
-			}
-			if err := prepareExtras(ctx, p.q, t.node, &command.BackupPart{BackupPart: t.BackupPart}); err != nil {
-				return nil, err
-			}
 		}
 	}
 	if len(p.Incomplete[c.module]) == 0 { // otherwise no copy can be deleted, so there would be no remedy

@@ -49,7 +49,7 @@ func (p *planner) anyNode(module string) (string, error) {
 			return name, nil
 		}
 	}
-	return "", &api.Error{Code: api.CodeBlocked, Message: "no reachable node has a mesh-host that supports backups", Remedy: "mesh node ls; upgrade the hosts"}
+	return "", &api.Error{Code: api.CodeBlocked, Message: "every node is unreachable, or has an outdated host", Remedy: "mesh doctor"}
 }
 
 // deployedVersion returns the manifest and settings that were last pushed to a node. They are empty if it lacks the module.

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
@@ -135,7 +136,9 @@ func (p *planner) limitPoint(point *restorepoint.Planned, in restorepoint.Deploy
 }
 
 func (p *planner) canLimitFiles(node string) bool {
-	return p.CheckCapability(node, command.CapabilityFileLimit, "to limit a restore point") == nil
+	return slices.ContainsFunc(p.Mesh.Nodes, func(n compose.Node) bool {
+		return n.Name == node && slices.Contains(n.Capabilities, command.CapabilityFileLimit)
+	})
 }
 
 // describeLargeFiles returns the gap of a point whose hosts have left out large volumes without a database, or "".

@@ -93,35 +93,25 @@ func TestNewBuildFollowsARestorePoint(t *testing.T) {
 }
 
 func TestDeployChangesNothingIfAHostCannotWriteItsPoint(t *testing.T) {
-	for name, tt := range map[string]struct {
-		old, lacksRestic bool
-		want             string
-	}{
-		"no restic": {lacksRestic: true, want: "back up volume files to a restore point on n1"},
-		"old host":  {old: true, want: "mesh deploy host --no-build"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			m := newRemovableMesh(t)
-			m.hosts["n1"].old = tt.old
-			m.hosts["n1"].lacksRestic = tt.lacksRestic
-			m.hosts["n1"].report()
-			m.record(application("shop", "2", withVolume))
-			r := m.finishRelease(do(m, api.ReleaseStart, deployShop))
-			if r.State != api.ReleaseFailed || !strings.Contains(r.Message, tt.want) || !strings.Contains(r.Message, "mesh deploy shop --no-backup") {
-				t.Errorf("release = %s: %s, want a failure with %q and the way out", r.State, r.Message, tt.want)
-			}
-			if slices.Contains(m.log, "n1 start shop") {
-				t.Errorf("the hosts did %q, want no start", m.log)
-			}
-			m.wantPoints()
-
-			m.log = nil
-			m.release(api.ReleaseIn{Module: "shop", NoBackup: true})
-			m.wantLog("n1 start shop")
-			m.release(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback})
-			m.wantLog("n1 start shop")
-		})
+	const want = "back up volume files to a restore point on n1"
+	m := newRemovableMesh(t)
+	m.hosts["n1"].lacksRestic = true
+	m.hosts["n1"].report()
+	m.record(application("shop", "2", withVolume))
+	r := m.finishRelease(do(m, api.ReleaseStart, deployShop))
+	if r.State != api.ReleaseFailed || !strings.Contains(r.Message, want) || !strings.Contains(r.Message, "mesh deploy shop --no-backup") {
+		t.Errorf("release = %s: %s, want a failure with %q and the way out", r.State, r.Message, want)
 	}
+	if slices.Contains(m.log, "n1 start shop") {
+		t.Errorf("the hosts did %q, want no start", m.log)
+	}
+	m.wantPoints()
+
+	m.log = nil
+	m.release(api.ReleaseIn{Module: "shop", NoBackup: true})
+	m.wantLog("n1 start shop")
+	m.release(api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback})
+	m.wantLog("n1 start shop")
 }
 
 func TestReleaseJobFollowsARestorePoint(t *testing.T) {
@@ -195,7 +185,7 @@ func TestDeployWithoutItsRestorePoint(t *testing.T) {
 	m.hosts["n2"].old = true
 	m.hosts["n2"].report()
 	m.log = nil
-	if r := m.finishRelease(do(m, api.ReleaseStart, deployShop)); !strings.Contains(r.Message, "mesh-host on n2 is too old") {
+	if r := m.finishRelease(do(m, api.ReleaseStart, deployShop)); !strings.Contains(r.Message, "mesh-host on n2 is from an earlier release") {
 		t.Errorf("release with an old host = %s: %s, want a failure that names it", r.State, r.Message)
 	}
 	m.wantLog("")

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -123,16 +124,17 @@ func expirePoints(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 
 // eraseOnNodes does not wait. The command stays valid until the host would delete the point by itself.
 func eraseOnNodes(ctx context.Context, c *extension.Context, tx pgx.Tx, in command.ErasePointIn, hosts []string, by string) error {
+	existing, err := inventory.NodeNames(ctx, tx)
+	if err != nil {
+		return err
+	}
 	for _, node := range hosts {
-		supported, err := hasCapability(ctx, tx, node, command.CapabilityRestorePoints)
-		if err != nil {
-			return err
+		if !slices.Contains(existing, node) {
+			continue
 		}
-		if supported { // otherwise the node has left the mesh
-			_, err = c.Commands.Enqueue(ctx, tx, extension.Command{
-				Node: node, Kind: command.ErasePoint.Name, Payload: in, By: by, NotAfter: c.Clock.Now().Add(command.RestorePointLifetime),
-			})
-		}
+		_, err := c.Commands.Enqueue(ctx, tx, extension.Command{
+			Node: node, Kind: command.ErasePoint.Name, Payload: in, By: by, NotAfter: c.Clock.Now().Add(command.RestorePointLifetime),
+		})
 		if err != nil {
 			return err
 		}

@@ -34,7 +34,7 @@ func (Points) CheckRemoval(ctx context.Context, q extension.Queryer, module stri
 		return false, err
 	}
 	parts := slices.Concat(in.Parts, in.Leftovers)
-	return len(parts) > 0, p.checkHostsWritePoints(parts)
+	return len(parts) > 0, p.CheckHostsCurrent(parts)
 }
 
 // PlanRemoval implements [restorepoint.Service].

@@ -14,10 +14,8 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
 )
 
@@ -89,7 +87,7 @@ func (p *planner) planPoint(r *run) error {
 }
 
 func (p *planner) checkCanSave(parts []api.BackupPart) error {
-	if err := p.checkHostsWritePoints(parts); err != nil {
+	if err := p.CheckHostsCurrent(parts); err != nil {
 		return err
 	}
 	for _, part := range parts {
@@ -98,29 +96,6 @@ func (p *planner) checkCanSave(parts []api.BackupPart) error {
 		}
 	}
 	return nil
-}
-
-func (p *planner) checkHostsWritePoints(parts []api.BackupPart) error {
-	node := p.nodeWithoutPoints(parts)
-	if node == "" {
-		return nil
-	}
-	return &api.Error{
-		Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old to write a restore point", Remedy: "upgrade it: " + compose.UpgradeHost(node),
-	}
-}
-
-// nodeWithoutPoints returns a node that may have to save one of the parts and whose host cannot, or "".
-func (p *planner) nodeWithoutPoints(parts []api.BackupPart) string {
-	for _, node := range p.Mesh.Nodes {
-		involved := slices.ContainsFunc(parts, func(part api.BackupPart) bool {
-			return part.Node == node.Name || (part.Node == dbcluster.AllMembers && slices.Contains(p.Assigned[dbcluster.Module], node.Name))
-		})
-		if involved && !slices.Contains(node.Capabilities, command.CapabilityRestorePoints) {
-			return node.Name
-		}
-	}
-	return ""
 }
 
 // Status implements [restorepoint.Service].

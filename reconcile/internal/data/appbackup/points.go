@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
@@ -65,10 +64,6 @@ func (p *planner) addRestorePoint(r *run) {
 		return !r.replaces(part) || slices.Contains(p.Incomplete[r.Module], survey.DataKind(part))
 	})
 	if len(parts) == 0 {
-		return
-	}
-	if node := p.nodeWithoutPoints(parts); node != "" {
-		r.Notes = append(r.Notes, fmt.Sprintf("the restore cannot be undone, because mesh-host on %s is too old; %s upgrades it", node, compose.UpgradeHost(node)))
 		return
 	}
 	for i, part := range parts {

@@ -55,14 +55,16 @@ func TestRestoreReplacesNothingIfItsPointFails(t *testing.T) {
 	m.wantNoLostWrites()
 }
 
-func TestRestoreOnAnOlderHostWarnsThatItIsFinal(t *testing.T) {
+func TestRestoreOnAnOutdatedHostChangesNothing(t *testing.T) {
 	m := newMesh(t)
-	m.hosts["n1"].live = api.LiveNoSpace
-	m.finish(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
+	m.backUp()
 	m.hosts["n1"].old = true
 	m.hosts["n1"].report()
-	m.wantEnd(do(m, api.BackupRestore, restoreOf("")), api.RunSucceeded, "cannot be undone, because mesh-host on n1 is too old")
-	m.wantEnd(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0], api.RunSucceeded)
+	m.log = nil
+	_, err := api.BackupRestore.Do(t.Context(), m, restoreOf(""))
+	wantRemedy(t, err, "mesh deploy host --no-build")
+	m.tick()
+	m.wantLog("")
 }
 
 func TestRemovalNamesTheRestorePointsThatStay(t *testing.T) {

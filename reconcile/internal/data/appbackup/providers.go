@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
@@ -73,16 +72,7 @@ func databaseTool(ctx context.Context, q extension.Queryer, provider, node strin
 		manifest = built[provider].Document
 	}
 	_, tool := survey.DumpedProvision(manifest)
-	if err != nil || tool == "" {
-		return "", err
-	}
-	if supported, err := hasCapability(ctx, q, node, command.CapabilityDatabaseTools); !supported {
-		return "", cmp.Or[error](err, &api.Error{
-			Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old to copy the databases of " + provider,
-			Remedy: "upgrade it: " + compose.UpgradeHost(node),
-		})
-	}
-	return tool, nil
+	return tool, err
 }
 
 // createOnNewServers makes a restore create the databases of its dumps again, on the new machines of their nodes.

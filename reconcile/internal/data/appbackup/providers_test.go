@@ -109,10 +109,6 @@ func TestMoveTakesOnlyTheNamedProvidersDatabase(t *testing.T) {
 	wantError(m, api.BackupStart, api.BackupModuleIn{Module: "mesh-redis"}, "backed up and moved with the modules that own them")
 
 	move := api.MoveIn{Module: "shop", Provider: "mesh-redis@n4"}
-	m.exec(`UPDATE mesh.nodes SET capabilities = array_remove(capabilities, $1) WHERE name = 'n4'`, command.CapabilityDatabaseTools)
-	wantError(m, api.BackupMove, move, "mesh-host on n4 is too old to copy the databases of mesh-redis")
-	m.exec(`UPDATE mesh.nodes SET capabilities = array_append(capabilities, $1) WHERE name = 'n4'`, command.CapabilityDatabaseTools)
-
 	m.broken = "n4 restore.swap"
 	m.wantEnd(do(m, api.BackupMove, move), api.RunFailed)
 	m.wantDatabaseNodes(map[string]string{survey.PostgresProvision: "n2", "redis": "n2"})

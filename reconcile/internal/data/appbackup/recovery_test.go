@@ -291,7 +291,4 @@ func TestMeshBackupRecordsItsStateWhenTheImagesFail(t *testing.T) {
 	if m.keep.Last != math.MaxInt32 {
 		t.Errorf("retention = %+v, want every backup kept", m.keep)
 	}
-	m.hosts["n1"].old = true
-	m.hosts["n1"].report()
-	m.wantEnd(do(m, api.BackupStart, in).Runs[0], api.RunSucceeded, "it lacks the mesh images")
 }

@@ -3,8 +3,6 @@ package appbackup
 import (
 	"context"
 	"math"
-	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -14,15 +12,11 @@ import (
 )
 
 // addRetention sets the fields of a command that decide how long the host retains data.
-func (r runner) addRetention(ctx context.Context, tx pgx.Tx, s step, in *command.BackupIn) error {
-	supported, err := hasCapability(ctx, tx, s.host(), command.CapabilityRetention)
-	if err != nil {
-		return err
-	}
-	if supported && s.writesPoint() && r.Saving != nil {
+func (r runner) addRetention(ctx context.Context, tx pgx.Tx, s step, in *command.BackupIn) (err error) {
+	if s.writesPoint() && r.Saving != nil {
 		in.BeforeJob = r.Saving.BeforeJob
 	}
-	if supported && r.discardsDatabases(s) {
+	if r.discardsDatabases(s) {
 		in.KeepDatabases, err = canKeepDatabases(ctx, tx, s.host(), in.Parts)
 		return err
 	}
@@ -56,22 +50,7 @@ func (r runner) addRetention(ctx context.Context, tx pgx.Tx, s step, in *command
 	if id, found := lastConsistent(backups); found {
 		in.KeepIDs = append(in.KeepIDs, id)
 	}
-	if !supported {
-		keepByCount(in, backups)
-	}
 	return nil
-}
-
-// keepByCount replaces the rules that an older host would refuse with a number of newest backups that includes the same ones.
-func keepByCount(in *command.BackupIn, backups []api.DataBackup) {
-	for i, backup := range backups {
-		isRecent := in.Time.Sub(backup.Time) < time.Duration(in.KeepHours)*time.Hour
-		if isRecent || slices.Contains(in.KeepIDs, backup.ID) {
-			in.Keep.Last = max(in.Keep.Last, i+1)
-		}
-	}
-	in.KeepHours = 0
-	in.KeepIDs = nil
 }
 
 // discardsDatabases reports whether a step is the last that has the databases which the run's point is to bring back.

@@ -32,11 +32,6 @@ func (m *mesh) wantExpiry(module string, last, hours int) {
 	}
 }
 
-// downgradeHost gives a node the host of an earlier release.
-func (m *mesh) downgradeHost(node string) {
-	m.exec(`UPDATE mesh.nodes SET capabilities = array_remove(capabilities, $2) WHERE name = $1`, node, command.CapabilityRetention)
-}
-
 func TestRecentBackupsOfAModuleAreKept(t *testing.T) {
 	m := newMesh(t)
 	m.wantExpiry("shop", 3, 48)
@@ -51,8 +46,6 @@ func TestRecentBackupsOfAModuleAreKept(t *testing.T) {
 	do(m, api.BackupPolicySet, api.BackupPolicy{Keep: api.BackupRetention{Last: 1}, KeepHours: new(2)})
 	m.skip(3 * time.Hour)
 	m.wantExpiry("shop", 1, 2)
-	m.downgradeHost("n2")
-	m.wantExpiry("shop", 2, 0)
 }
 
 func TestRestoreAndRemovalKeepTheDatabaseUntilTheirPointsExpire(t *testing.T) {

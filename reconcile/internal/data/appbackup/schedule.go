@@ -145,7 +145,10 @@ func startDue(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) 
 			continue
 		}
 		err := newRun(c, module, api.RunBackup, scheduleCaller).startIfIdle(ctx, c, tx, p, busy)
-		if errors.As(err, new(*api.Error)) {
+		switch {
+		case isHostOutdated(err): // no attempt has failed, and the backup should follow the upgrade at once
+			err = resumeDue(ctx, tx, module)
+		case errors.As(err, new(*api.Error)):
 			err = postponeDue(ctx, tx, module)
 		}
 		if err != nil {
@@ -153,6 +156,11 @@ func startDue(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) 
 		}
 	}
 	return nil
+}
+
+func isHostOutdated(err error) bool {
+	refusal, ok := errors.AsType[*api.Error](err)
+	return ok && refusal.Reason == api.ReasonHostOutdated
 }
 
 func advanceSchedule(ctx context.Context, c *extension.Context, tx pgx.Tx, policy api.BackupPolicy) error {

@@ -108,3 +108,21 @@ func TestCostlyBackupsGoLessOften(t *testing.T) {
 		})
 	}
 }
+
+func TestScheduledBackupWaitsForTheUpgradeOfAHost(t *testing.T) {
+	m := newMesh(t)
+	m.hosts["n2"].old = true
+	m.hosts["n2"].report()
+	m.wantBackupsAfter(m.untilNextBackup(), "_mesh=1 shop=0")
+	for range 3 {
+		m.wantBackupsAfter(time.Hour, "_mesh=1 shop=0")
+	}
+	attempts, err := queryRuns(t.Context(), m.Store, `WHERE module = 'shop' AND kind = $1`, api.RunBackup)
+	m.check(err)
+	if len(attempts) != 0 {
+		t.Errorf("attempts = %d, want none", len(attempts))
+	}
+	m.hosts["n2"].old = false
+	m.hosts["n2"].report()
+	m.wantBackupsAfter(2*resumeDelay, "_mesh=1 shop=1")
+}

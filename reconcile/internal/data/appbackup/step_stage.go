@@ -9,7 +9,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 )
 
 // stageStep puts parts beside the present data.
@@ -41,13 +40,6 @@ func (p *planner) allowPartialLoads(plan []step) error {
 		}
 		if s.Action != command.RestoreStage.Name || !slices.ContainsFunc(s.Parts, isPostgres) {
 			continue
-		}
-		node := s.Node
-		if node == dbcluster.AllMembers {
-			node = p.Cluster.Contact("")
-		}
-		if err := p.CheckCapability(node, command.CapabilityPartialRestores, "to restore a part of a dump"); err != nil {
-			return err
 		}
 		plan[i].Partial = true
 		found = true

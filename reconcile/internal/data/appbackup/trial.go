@@ -15,7 +15,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -137,13 +136,13 @@ func (p *planner) placeTrial(module string, part api.BackupPart) (transfer, erro
 		if err != nil {
 			return t, err
 		}
-		return transfer{part, node}, p.checkSupportsTrials(node)
+		return transfer{part, node}, p.CheckNodes(node)
 	}
 	if survey.IsFile(part) {
 		if assigned := p.Assigned[module]; len(assigned) > 0 && !slices.Contains(assigned, part.Node) {
 			t.node = assigned[0]
 		}
-		return t, p.checkSupportsTrials(t.node)
+		return t, p.CheckNodes(t.node)
 	}
 	current := p.WithProvision(p.Databases(module), p.ProvisionOf(part.Provider, part.Node))
 	if len(current) == 0 {
@@ -157,18 +156,7 @@ func (p *planner) placeTrial(module string, part api.BackupPart) (transfer, erro
 	if slices.ContainsFunc(p.ManifestOn(t.Provider, t.node).Resources, lacksTry) {
 		return t, failure(fmt.Sprintf("this version of %s cannot try a dump; upgrade it with mesh deploy %[1]s", t.Provider))
 	}
-	return t, p.checkSupportsTrials(t.node)
-}
-
-// checkSupportsTrials returns an error unless a step's node is reachable and has [command.CapabilityTrials].
-func (p *planner) checkSupportsTrials(name string) error {
-	if err := p.CheckNodes(name); err != nil {
-		return err
-	}
-	if name == dbcluster.AllMembers {
-		name = p.Cluster.Contact("")
-	}
-	return p.CheckCapability(name, command.CapabilityTrials, "for trial restores and --from-module")
+	return t, p.CheckNodes(t.node)
 }
 
 // concludeTrial sets the state and message. A step that has failed as a whole, as on a lost node, has not judged the backup.

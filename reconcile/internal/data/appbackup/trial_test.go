@@ -84,7 +84,7 @@ func TestTrialDisturbsNothingAndYieldsToARestore(t *testing.T) {
 	m.wantEnd(do(m, api.BackupTrial, shop), api.RunFailed, "inconsistent")
 	m.hosts["n1"].old = true
 	m.hosts["n1"].report()
-	m.wantEnd(do(m, api.BackupTrial, shop), api.RunFailed, "mesh-host on n1 is too old")
+	m.wantEnd(do(m, api.BackupTrial, shop), api.RunFailed, "mesh-host on n1 is from an earlier release")
 }
 
 func TestRestoreOfAStoppedModuleCanBeUndone(t *testing.T) {

@@ -76,8 +76,8 @@ func (p *planner) checkHosts() (findings []api.Finding) {
 			reported[part.Node] = true
 			findings = append(findings, api.Finding{
 				Check: "backup.host", Severity: extension.SeverityWarning,
-				Message: part.Node + " has data, but lacks restic or has an older mesh-host, so deploys there can fail for lack of a restore point",
-				Fix:     "install this release's package mesh-host there, which contains both; or install restic, and run " + compose.UpgradeHost(part.Node),
+				Message: part.Node + " has data, but lacks restic, so deploys there can fail for lack of a restore point",
+				Fix:     "install this release's package mesh-host there, which contains it; or install restic",
 			})
 		}
 	}

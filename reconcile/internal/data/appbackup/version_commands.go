@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/secrets"
 	"github.com/mesh-control/mesh/registry"
@@ -22,17 +21,10 @@ import (
 // registryTimeout limits a check for missing images, during which a transaction is open.
 const registryTimeout = 20 * time.Second
 
-// canCopyVersions reports whether a node can run a command with a version now.
-func (p *planner) canCopyVersions(node string) bool {
-	return p.CheckNodes(node) == nil && slices.ContainsFunc(p.Mesh.Nodes, func(n compose.Node) bool {
-		return n.Name == node && slices.Contains(n.Capabilities, command.CapabilityBackupVersions)
-	})
-}
-
 // escrowSteps returns a step for each replica that has secrets of its own. A replica that cannot run it does not delay the backup.
 func (p *planner) escrowSteps(module string) (steps []step) {
 	for _, node := range slices.Sorted(maps.Keys(p.Deployed[module])) {
-		if len(secrets.NodeSecretNames(p.Deployed[module][node])) > 0 && p.canCopyVersions(node) {
+		if len(secrets.NodeSecretNames(p.Deployed[module][node])) > 0 && p.CheckNodes(node) == nil {
 			steps = append(steps, step{Action: command.BackupEscrow.Name, Node: node})
 		}
 	}
@@ -56,16 +48,6 @@ func (r runner) versionPayload(ctx context.Context, tx pgx.Tx, s step) (*command
 		return &command.BackupVersion{Objects: s.Objects}, nil
 	case command.BackupRecord.Name, command.BackupScan.Name, command.BackupEscrow.Name:
 	default:
-		return nil, nil
-	}
-	supported, err := hasCapability(ctx, tx, s.host(), command.CapabilityBackupVersions)
-	if err != nil {
-		return nil, err
-	}
-	if !supported {
-		if s.Action == command.BackupRecord.Name {
-			r.noteGaps("the backup lacks the module's images, because mesh-host on " + s.host() + " is too old; " + compose.UpgradeHost(s.host()) + " upgrades it")
-		}
 		return nil, nil
 	}
 	if s.Action == command.BackupScan.Name {

@@ -34,7 +34,7 @@ func (r runner) recordGaps(ctx context.Context, tx pgx.Tx, earlier []api.DataBac
 	for _, node := range slices.Sorted(maps.Keys(record.Replicas)) {
 		for name, secret := range record.Replicas[node].Secrets {
 			if len(secret.Escrowed) == 0 && len(r.Version.Gaps) == 0 && r.Kind == api.RunBackup {
-				r.noteGaps(fmt.Sprintf("secret %s can be restored only on %s, whose host is unreachable or too old", name, node))
+				r.noteGaps(fmt.Sprintf("secret %s can be restored only on %s, whose host is unreachable or outdated", name, node))
 			}
 		}
 	}

@@ -52,9 +52,6 @@ func (m *mesh) requestObject(method, object string, body []byte) *httptest.Respo
 
 // copyVersion runs the part of a command that concerns the version.
 func (h *host) copyVersion(kind string, in command.BackupIn) (escrowed map[string][]byte) {
-	if h.old {
-		h.t.Errorf("%s has a version, which %s would refuse", kind, h.name)
-	}
 	if h.records == nil {
 		h.records = map[string][]byte{}
 	}

@@ -231,7 +231,7 @@ func (p *planner) pointForUnmounted(r *run) []step {
 		}
 		for _, part := range s.Parts {
 			present := api.BackupPart{Kind: part.Kind, Name: part.Name, Node: s.Node}
-			if s.Action == command.RestoreSwap.Name && p.HasVolume(r.Module, s.Node, present) && survey.IndexOfPart(saved, present) < 0 && p.canCopyVersions(s.Node) {
+			if s.Action == command.RestoreSwap.Name && p.HasVolume(r.Module, s.Node, present) && survey.IndexOfPart(saved, present) < 0 && p.CheckNodes(s.Node) == nil {
 				unsaved = append(unsaved, present)
 			}
 		}
@@ -276,11 +276,6 @@ func (s *service) planVersionDownload(ctx context.Context, tx pgx.Tx, p *planner
 	node, err := p.anyNode(r.Module)
 	if err != nil {
 		return nil, err
-	}
-	if !p.canCopyVersions(node) {
-		return nil, &api.Error{
-			Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old to download a version", Remedy: "upgrade it: " + compose.UpgradeHost(node),
-		}
 	}
 	return []step{{Action: command.RestoreVersion.Name, Node: node, Objects: objects}}, nil
 }

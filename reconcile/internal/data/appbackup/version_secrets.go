@@ -183,7 +183,7 @@ func (r *run) lockedSecretError(secret api.EscrowedSecret) error {
 	switch {
 	case len(secret.Encrypted) > 0:
 	case r.Kind == api.RunMove:
-		refusal.Remedy = "run mesh backup run " + r.Module + ", upgrade any host that it calls too old, and then " + refusal.Remedy
+		refusal.Remedy = "run mesh backup run " + r.Module + ", and then " + refusal.Remedy
 	default:
 		refusal.Message += ", and the backup has no copy for the recovery key"
 		refusal.Remedy = "choose another backup; or, if the data does not depend on the secret, pass --new-secrets"

@@ -32,7 +32,9 @@ func StatusOf(report schema.Report) (status Status) {
 }
 
 // Confirm delivers an [Answer].
-var Confirm = command.Kind{Name: "data.confirm", Lane: command.LaneControl, RetrySafe: true, Timeout: time.Minute, Payload: Answer{}}
+var Confirm = command.Kind{
+	Name: "data.confirm", Lane: command.LaneControl, RetrySafe: true, AnyProtocol: true, Timeout: time.Minute, Payload: Answer{},
+}
 
 // Answer is the controller's verdict on a node's data.
 type Answer struct {

@@ -29,7 +29,7 @@ const NoBackupRemedy = "to delete the data without a way back, pass --no-backup"
 // OfferNoBackup adds [NoBackupRemedy] to an [api.Error], and returns any other error unchanged.
 func OfferNoBackup(err error) error {
 	refusal, ok := errors.AsType[*api.Error](err)
-	if !ok {
+	if !ok || refusal.Reason == api.ReasonHostOutdated { // that host would not delete the data either
 		return err
 	}
 	extended := *refusal

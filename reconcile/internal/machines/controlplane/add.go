@@ -11,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // add makes nodes members of the control plane. A node that is a member already keeps its settings and gets
@@ -55,11 +54,11 @@ func (config Config) prepareNode(ctx context.Context, c *extension.MethodContext
 	if err != nil {
 		return nil, err
 	}
-	if !slices.Contains(node.Capabilities, schema.CapabilityFailover) {
-		return nil, &api.Error{
-			Code: api.CodeUnsupported, Message: "the host on " + name + " has not reported yet, or is too old to fail over",
-			Remedy: "check mesh node show " + name + ", and upgrade its host",
-		}
+	if node.Schema == 0 {
+		return nil, &api.Error{Code: api.CodeUnsupported, Message: "the host on " + name + " has not reported yet", Remedy: "mesh node show " + name}
+	}
+	if node.HostOutdated {
+		return nil, compose.HostOutdatedError(name)
 	}
 	if err := requireSharedStorage(ctx, c.Tx, name); err != nil {
 		return nil, err

@@ -51,7 +51,9 @@ func (p Policy) Digest() string {
 }
 
 // Update delivers a [Policy].
-var Update = command.Kind{Name: "network.admission", Lane: command.LaneControl, RetrySafe: true, Timeout: time.Minute, Payload: Policy{}}
+var Update = command.Kind{
+	Name: "network.admission", Lane: command.LaneControl, RetrySafe: true, AnyProtocol: true, Timeout: time.Minute, Payload: Policy{},
+}
 
 // Claim returns the message that a node signs to be admitted from an address. A copy is useless from any other.
 func Claim(mesh, node, source string) []byte {

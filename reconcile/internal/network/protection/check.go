@@ -147,14 +147,6 @@ func anyRoute(resources []schema.Resource, match func(schema.Route) bool) bool {
 	return slices.ContainsFunc(resources, func(r schema.Resource) bool { return slices.ContainsFunc(r.Routes, match) })
 }
 
-// HasCondition reports whether a route of the resources has an address list or a forward authentication.
-func HasCondition(resources []schema.Resource) bool {
-	return anyRoute(resources, func(r schema.Route) bool {
-		ids := ParseIDs(r.PasswordID)
-		return ids[From] != "" || ids[Auth] != ""
-	})
-}
-
 // SignInUsers returns the stored or deployed entries that ask a module.
 func (s Set) SignInUsers(module string) (users []Entry) {
 	for _, e := range s.Entries {

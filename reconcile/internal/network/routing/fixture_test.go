@@ -252,10 +252,7 @@ func (n *node) update(change func()) {
 	defer n.mu.Unlock()
 	change()
 	n.Report(func(r *schema.Report) {
-		r.Capabilities = []string{
-			schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, schema.CapabilityPasswords, command.CapabilityStreams,
-			schema.CapabilityRouteConditions,
-		}
+		r.Capabilities = []string{schema.CapabilityContainers}
 		if n.declaration.Generation > 0 {
 			reconciletest.Applied(r, n.declaration)
 		}

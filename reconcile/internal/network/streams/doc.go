@@ -25,7 +25,7 @@
 // The broker can only delay or drop the command. It cannot read the ticket or the arguments, or change the address. A
 // ticket is valid once, and only while its client waits.
 //
-// Support is negotiated. Hosts report the capability "streams". A new controller's errors carry the Upgrade header,
+// Support is negotiated. A new controller's errors carry the Upgrade header,
 // which distinguishes its 404 for a missing module from an old controller's for a missing method. The CLI reads no
 // input until the stream is open, so it can still fall back.
 //

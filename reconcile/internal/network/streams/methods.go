@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -177,7 +176,7 @@ func (t *Streams) callHost(ctx context.Context, tx pgx.Tx, s *session, grant sch
 	return err
 }
 
-// sealGrant completes the request's grant and encrypts it to the node. It fails if the node cannot open streams.
+// sealGrant completes the request's grant and encrypts it to the node.
 func (t *Streams) sealGrant(ctx context.Context, tx pgx.Tx, r request, ticket string) (schema.Sealed, error) {
 	if t.config.Address == "" {
 		return schema.Sealed{}, &api.Error{
@@ -185,21 +184,12 @@ func (t *Streams) sealGrant(ctx context.Context, tx pgx.Tx, r request, ticket st
 		}
 	}
 	var key []byte
-	var capabilities []string
-	err := tx.QueryRow(ctx, `SELECT sealing_key, capabilities FROM mesh.nodes WHERE name = $1`, r.node).Scan(&key, &capabilities)
+	err := tx.QueryRow(ctx, `SELECT sealing_key FROM mesh.nodes WHERE name = $1`, r.node).Scan(&key)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return schema.Sealed{}, api.NoNode(r.node)
 	case err != nil:
-		return schema.Sealed{}, fmt.Errorf("read the key and capabilities of node %s: %w", r.node, err)
-	case !slices.Contains(capabilities, command.CapabilityStreams):
-		return schema.Sealed{}, &api.Error{
-			Code: api.CodeUnsupported, Message: "the host on " + r.node + " does not support streams", Remedy: "upgrade mesh-host on " + r.node,
-		}
-	case r.grant.Guest && !slices.Contains(capabilities, command.CapabilityGuestAgent):
-		return schema.Sealed{}, &api.Error{
-			Code: api.CodeUnsupported, Message: "the host on " + r.node + " does not support streams to guests", Remedy: "upgrade mesh-host on " + r.node,
-		}
+		return schema.Sealed{}, fmt.Errorf("read the key of node %s: %w", r.node, err)
 	}
 	vantage, err := inventory.VantageOf(ctx, tx, r.node)
 	if err != nil {

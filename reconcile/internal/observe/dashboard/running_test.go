@@ -158,11 +158,7 @@ func (h *simulatedHost) report() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.machine.Report(func(r *schema.Report) {
-		r.Capabilities = []string{
-			schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, command.CapabilityBackups, command.CapabilityKeepNew,
-			command.CapabilityDatabaseTools, command.CapabilityBackupVersions, command.CapabilityRestorePoints, command.CapabilityImports, schema.CapabilityCopies,
-			schema.CapabilityPasswords, schema.CapabilityRouteConditions,
-		}
+		r.Capabilities = []string{schema.CapabilityContainers}
 		if h.running.Generation > 0 {
 			reconciletest.Applied(r, h.running)
 		}

@@ -9,11 +9,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// Capability is reported by a host that accepts [Kind].
-const Capability = "node-scans"
-
 // Kind is [command.ScanWritten] for several modules.
-var Kind = command.Kind{Name: "volume.scan-modules", Lane: command.LaneStream, Attested: true, RetrySafe: true, Timeout: Timeout + time.Minute, Payload: In{}}
+var Kind = command.Kind{
+	Name: "volume.scan-modules", Lane: command.LaneStream, Attested: true, RetrySafe: true, AnyProtocol: true, Timeout: Timeout + time.Minute, Payload: In{},
+}
 
 // Timeout is how long a host scans. The command has more time, so that the host can still return the other modules' results.
 const Timeout = 2 * time.Minute

@@ -24,7 +24,7 @@ func BenchmarkBatchDeploy(b *testing.B) {
 		m.Hold(reconciletest.Result(reconciletest.Manifest("shop", strconv.Itoa(version), nil)))
 	}
 	build()
-	capabilities := []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
+	capabilities := []string{schema.CapabilityContainers}
 	for i := range replicas {
 		node := m.Join(fmt.Sprintf("n%d", i+1), capabilities...)
 		node.Listen(func(d schema.Declaration) {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -17,20 +16,16 @@ import (
 func TestDeployWarnsIfCloudInitResultIsUnknown(t *testing.T) {
 	l := newLab(t)
 	for i, c := range []struct {
-		noHealth, oldBuild, oldHost, noAgent, noUserData bool
-		cause                                            string
+		noHealth, oldBuild, noAgent, noUserData bool
+		cause                                   string
 	}{
 		{},
 		{noHealth: true, noUserData: true},
 		{noHealth: true, cause: "the VM's health check is disabled"},
 		{oldBuild: true, cause: "an earlier release built the VM"},
-		{oldHost: true, cause: "mesh-host is from an earlier release"},
 		{noAgent: true, cause: "the guest did not start Mesh's agent"},
 	} {
 		l.editReport = func(r *schema.Report) {
-			if !c.oldHost {
-				r.Capabilities = append(r.Capabilities, command.CapabilityGuestAgent)
-			}
 			if c.noAgent {
 				r.Inventory = map[string]json.RawMessage{vm.InventoryNoAgent: json.RawMessage(`["legacy/vm"]`)}
 			}

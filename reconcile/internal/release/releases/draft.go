@@ -197,6 +197,8 @@ func (d *drafter) compose(ctx context.Context, node string) error {
 	ext.Parent.Release.KeepsProtection = r.Kind == api.ReleaseRollback || r.Kind == api.ReleaseScale || r.WithData || r.KeepsProtection
 	isDeploy := r.Kind == api.ReleaseDeploy && !r.WithData
 	ext.Parent.Release.RefusesPlaintext = isDeploy || (d.addsReplica(node) && r.Run.Kind != api.RunRestore)
+	stopsOrStarts := ((r.Kind == api.ReleaseScale && r.StopsOrStarts) || r.WithData) && !d.addsReplica(node)
+	ext.Parent.Release.Reverts = r.Kind == api.ReleaseRollback || stopsOrStarts
 	draft, err := d.delivery.ComposeDraft(ctx, &ext, d.tx, node, d.sections[node], d.pinned[node])
 	if err != nil {
 		return err

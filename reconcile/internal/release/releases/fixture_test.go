@@ -34,6 +34,7 @@ type lab struct {
 	down     string   // the node that is powered off
 	broken   string   // the log entry that fails
 	crashed  string   // the node that applies its declarations, but reports no running container
+	outdated []string // the nodes whose hosts report no protocol
 	holdJobs bool     // leaves job runs unfinished
 	// perModule makes a host roll back only the broken module. The oldest hosts stop at the first failure.
 	perModule bool
@@ -146,9 +147,12 @@ func (l *lab) report(node string, r schema.Report) {
 	l.sequence++
 	r.Schema, r.Node, r.Epoch, r.Sequence = 1, node, 1, l.sequence
 	r.Agent = schema.Agent{Schema: 1, Platform: "linux/amd64", Clock: time.Now()}
-	r.Capabilities = []string{schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases}
+	r.Capabilities = []string{schema.CapabilityContainers}
 	if l.editReport != nil {
 		l.editReport(&r)
+	}
+	if !slices.Contains(l.outdated, node) {
+		r = r.WithProtocol(schema.Protocol)
 	}
 	l.Transact(func(tx pgx.Tx) error { return inventory.Report(l.T.Context(), l.Host.Context(), tx, r) })
 }

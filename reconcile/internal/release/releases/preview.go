@@ -62,7 +62,7 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		}
 		plan.Steps = append(plan.Steps, s.ReleaseStep)
 	}
-	plan.Warnings = distinct(slices.Concat(plan.Warnings, p.warnings(), p.warnOfUnscannedNodes()))
+	plan.Warnings = distinct(slices.Concat(plan.Warnings, p.warnings()))
 	if hold := p.findHold(p.holds); hold != nil {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: "the release waits for " + hold.String() + ", and is then planned again"})
 		return plan, nil

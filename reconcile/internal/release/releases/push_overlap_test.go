@@ -28,7 +28,6 @@ func TestPushOfARevertReachesTheNodesThatTheBadVersionHasNot(t *testing.T) {
 
 func TestPushHoldsBackOnlyTheModuleThatIsBeingScaled(t *testing.T) {
 	l := newLab(t)
-	l.editReport = func(r *schema.Report) { r.Capabilities = append(r.Capabilities, schema.CapabilityCopies) }
 	for _, module := range []string{"blog", "wiki"} {
 		l.build(module, "1")
 		l.assign(module, "n1", "n2", "n3")

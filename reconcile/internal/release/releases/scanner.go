@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -45,9 +44,8 @@ type scanner struct {
 }
 
 type scanRequest struct {
-	owner    *runner
-	in       written.ScanIn
-	canShare bool // the host accepts [nodescan.Kind]
+	owner *runner
+	in    written.ScanIn
 }
 
 func newScanner(ext *extension.Context) *scanner {
@@ -58,15 +56,8 @@ func newScanner(ext *extension.Context) *scanner {
 // send enqueues the commands for all collected requests.
 func (s *scanner) send(ctx context.Context, tx pgx.Tx) error {
 	for _, node := range sortedKeys(s.unsent) {
-		requests := s.unsent[node]
-		size := 1
-		if requests[0].canShare {
-			size = len(requests)
-		}
-		for shared := range slices.Chunk(requests, size) {
-			if err := s.enqueue(ctx, tx, node, shared); err != nil {
-				return err
-			}
+		if err := s.enqueue(ctx, tx, node, s.unsent[node]); err != nil {
+			return err
 		}
 	}
 	clear(s.unsent)

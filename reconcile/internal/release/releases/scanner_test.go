@@ -16,13 +16,12 @@ import (
 )
 
 // startScanningHost plays a host that applies every declaration, and returns how many scans it has received.
-func (l *lab) startScanningHost(node string, results nodescan.Out, capabilities ...string) *atomic.Int32 {
-	capabilities = append(capabilities, schema.CapabilityContainers, schema.CapabilityApplications, schema.CapabilityReleases, schema.CapabilityWrittenFiles)
-	n := l.Join(node, capabilities...)
+func (l *lab) startScanningHost(node string, results nodescan.Out) *atomic.Int32 {
+	n := l.Join(node)
+	n.ReceiveScans()
 	n.Listen(func(d schema.Declaration) {
 		n.Report(func(r *schema.Report) {
 			reconciletest.Applied(r, d)
-			r.Capabilities = capabilities
 		})
 	})
 	var received atomic.Int32
@@ -51,11 +50,11 @@ func TestPushScansEachNodeOnceAndDecidesForEachModule(t *testing.T) {
 	data := func(module string) nodescan.Result {
 		return nodescan.Result{Paths: []written.Path{{Resource: module + "/run", Path: "/app/" + module, Files: 1}}}
 	}
-	current := l.startScanningHost("n1", nodescan.Out{
-		"clean": {}, "older": {}, "slow": {Failure: "too slow", TimedOut: true}, "unread": {Failure: "the engine is down"}, "writer": data("writer"),
-	}, nodescan.Capability)
-	older := l.startScanningHost("n2", nodescan.Out{"older": data("older")})
-	modules := []string{"clean", "older", "slow", "unread", "writer"}
+	first := l.startScanningHost("n1", nodescan.Out{
+		"clean": {}, "notes": {}, "slow": {Failure: "too slow", TimedOut: true}, "unread": {Failure: "the engine is down"}, "writer": data("writer"),
+	})
+	other := l.startScanningHost("n2", nodescan.Out{"clean": {}, "notes": data("notes"), "slow": {}, "unread": {}, "writer": {}})
+	modules := []string{"clean", "notes", "slow", "unread", "writer"}
 	push := func(version string) (push api.Release) {
 		for _, module := range modules {
 			l.build(module, version)
@@ -71,9 +70,9 @@ func TestPushScansEachNodeOnceAndDecidesForEachModule(t *testing.T) {
 	push("1")
 
 	second := push("2")
-	l.wantParts(second, "clean succeeded, older failed, slow failed, unread failed, writer failed")
+	l.wantParts(second, "clean succeeded, notes failed, slow failed, unread failed, writer failed")
 	for module, want := range map[string]string{
-		"older": "/app/older in older/run on n2", "slow": "n1 could not list the files", "writer": "/app/writer in writer/run on n1",
+		"notes": "/app/notes in notes/run on n2", "slow": "n1 could not list the files", "writer": "/app/writer in writer/run on n1",
 		"unread": "n1 could not list the files outside volumes: the engine is down",
 	} {
 		part := l.current(second.Parts[slices.Index(modules, module)].ID)
@@ -81,9 +80,9 @@ func TestPushScansEachNodeOnceAndDecidesForEachModule(t *testing.T) {
 			t.Errorf("message and warnings of %s = %q, want %q", module, got, want)
 		}
 	}
-	reconciletest.Until(t, "the older host has a scan of each module", func() bool { return int(older.Load()) >= len(modules) })
-	if got := current.Load(); got != 1 {
-		t.Errorf("scans on the current host = %d, want 1", got)
+	reconciletest.Until(t, "n2 has its scan", func() bool { return other.Load() > 0 })
+	if n1, n2 := first.Load(), other.Load(); n1 != 1 || n2 != 1 {
+		t.Errorf("scans = %d on n1 and %d on n2, want 1 on each", n1, n2)
 	}
 }
 

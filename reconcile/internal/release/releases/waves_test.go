@@ -88,7 +88,6 @@ FROM jsonb_each_text($1)`, plans, wave.Release)
 
 func TestPushSendsNothingThatItsPlanHeldBack(t *testing.T) {
 	l := newLab(t)
-	l.editReport = func(r *schema.Report) { r.Capabilities = append(r.Capabilities, schema.CapabilityCopies) }
 	l.pushAll("db succeeded, shop succeeded")
 	scale := l.start(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Counts: map[string]int{"run": 2}})
 	l.build("shop", "2")

@@ -19,7 +19,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
 	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -40,7 +39,7 @@ func (r *runner) requestScans(ctx context.Context, tx pgx.Tx, p *planner) error 
 	r.Scans = scans{Commands: map[string]string{}, Reported: map[string]map[string][]string{}}
 	for _, s := range p.steps {
 		report := p.last[s.Node].Report
-		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.reachable(s.Node) || !slices.Contains(report.Capabilities, schema.CapabilityWrittenFiles) {
+		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.reachable(s.Node) {
 			continue
 		}
 		in := written.ScanIn{Module: r.Module, Containers: p.replacedContainers(s.Node)}
@@ -52,7 +51,7 @@ func (r *runner) requestScans(ctx context.Context, tx pgx.Tx, p *planner) error 
 			return err
 		}
 		in.NoPoint = r.NoBackup || preview
-		request := scanRequest{owner: r, in: in, canShare: slices.Contains(report.Capabilities, nodescan.Capability)}
+		request := scanRequest{owner: r, in: in}
 		r.scanner.unsent[s.Node] = append(r.scanner.unsent[s.Node], request)
 		r.Scans.Commands[s.Node] = ""
 		if len(written.ReportOf(report).Paths) > 0 {
@@ -60,19 +59,6 @@ func (r *runner) requestScans(ctx context.Context, tx pgx.Tx, p *planner) error 
 		}
 	}
 	return nil
-}
-
-// warnOfUnscannedNodes names the hosts that would delete data outside volumes without noticing it.
-func (p *planner) warnOfUnscannedNodes() (warnings []api.PlanWarning) {
-	for _, node := range sortedKeys(p.Targets) {
-		report := p.last[node].Report
-		if report.Node != "" && !slices.Contains(report.Capabilities, schema.CapabilityWrittenFiles) && !ownmodules.Has(p.Module) && len(p.replacedContainers(node)) > 0 {
-			warnings = append(warnings, api.PlanWarning{
-				Module: p.Module, Message: fmt.Sprintf("mesh-host on %s is too old to save data outside volumes; %s upgrades it", node, compose.UpgradeHost(node)),
-			})
-		}
-	}
-	return warnings
 }
 
 // replacedContainers returns the value of [written.ScanIn.Containers].

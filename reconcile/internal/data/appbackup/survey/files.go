@@ -117,7 +117,7 @@ func (s *Survey) CheckMounted(module, node string, part api.BackupPart) error {
 		return nil
 	}
 	if imageVolumeName(manifest, schema.Volume{Name: part.Name}) != "" { // the node may not have reported such a volume yet
-		return s.checkCanKeep(module, node, part)
+		return s.checkCanKeep(module, part)
 	}
 	for _, mounted := range s.Files(module, node, manifest) {
 		renamed := func(v api.Volume) bool { return v.Node == node && v.HasName(mounted.Name) && v.HasName(part.Name) }
@@ -132,15 +132,9 @@ func (s *Survey) CheckMounted(module, node string, part api.BackupPart) error {
 }
 
 // checkCanKeep refuses to restore a kept path that the container would not get.
-func (s *Survey) checkCanKeep(module, node string, part api.BackupPart) error {
+func (s *Survey) checkCanKeep(module string, part api.BackupPart) error {
 	container, kept, ok := written.ParseVolumeName(part.Name)
-	switch {
-	case !ok:
-	case slices.ContainsFunc(s.Mesh.Nodes, func(n compose.Node) bool {
-		return n.Name == node && !slices.Contains(n.Capabilities, schema.CapabilityWrittenFiles)
-	}):
-		return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old to keep " + kept, Remedy: "upgrade it: " + compose.UpgradeHost(node)}
-	case s.discards(module, part.Name):
+	if ok && s.discards(module, part.Name) {
 		return &api.Error{
 			Code: api.CodeBlocked, Message: fmt.Sprintf("%s discards %s, so it would not see the restored files", module, kept),
 			Remedy: fmt.Sprintf("first run mesh volume add %s/%s %s", module, container, compose.QuoteGrant(kept)),

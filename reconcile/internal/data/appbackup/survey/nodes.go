@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 )
@@ -23,19 +22,26 @@ func (s *Survey) CheckNodes(names ...string) error {
 			return api.NoNode(name)
 		case slices.Contains(s.Unreachable, name):
 			return UnreachableError(name)
-		case !slices.Contains(s.Mesh.Nodes[i].Capabilities, command.CapabilityBackups):
-			return HostTooOldError(name)
+		case s.Mesh.Nodes[i].HostOutdated:
+			return compose.HostOutdatedError(name)
 		}
 	}
 	return nil
 }
 
-// CheckCapability returns an error unless the host of a node has a capability.
-func (s *Survey) CheckCapability(node, capability, purpose string) error {
-	if slices.ContainsFunc(s.Mesh.Nodes, func(n compose.Node) bool { return n.Name == node && slices.Contains(n.Capabilities, capability) }) {
-		return nil
+// CheckHostsCurrent refuses to save parts on an outdated host, even one that is unreachable. A database cluster needs only its
+// reachable members.
+func (s *Survey) CheckHostsCurrent(parts []api.BackupPart) error {
+	for _, node := range s.Mesh.Nodes {
+		isMember := slices.Contains(s.Assigned[dbcluster.Module], node.Name) && !s.IsLost(node.Name)
+		saves := func(part api.BackupPart) bool {
+			return part.Node == node.Name || (part.Node == dbcluster.AllMembers && isMember)
+		}
+		if node.HostOutdated && slices.ContainsFunc(parts, saves) {
+			return compose.HostOutdatedError(node.Name)
+		}
 	}
-	return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old " + purpose, Remedy: "upgrade it: " + compose.UpgradeHost(node)}
+	return nil
 }
 
 // IsLost reports whether a node is unreachable, or has left the mesh.
@@ -49,11 +55,6 @@ func (s *Survey) IsLost(node string) bool {
 // UnreachableError refuses a step on an unreachable node.
 func UnreachableError(node string) *api.Error {
 	return &api.Error{Code: api.CodeBlocked, Message: node + " is unreachable", Remedy: "mesh node show " + node}
-}
-
-// HostTooOldError refuses a step on a node whose host has no backups.
-func HostTooOldError(node string) error {
-	return &api.Error{Code: api.CodeUnsupported, Message: "mesh-host on " + node + " is too old for backups", Remedy: "upgrade it: " + compose.UpgradeHost(node)}
 }
 
 // NoMemberError refuses a step on a database cluster without a reachable member.

@@ -1,0 +1,60 @@
+package compose
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
+)
+
+// UpgradeModules are the modules that an outdated host still gets. The previous release must be able to parse them.
+var UpgradeModules = []string{"catalogue", "controller", "builder", "host"}
+
+// HostOutdatedError refuses something on a node for which [Node.HostOutdated] is set.
+func HostOutdatedError(node string) *api.Error {
+	return &api.Error{
+		Code: api.CodeUnsupported, Reason: api.ReasonHostOutdated, Subject: node,
+		Message: "mesh-host on " + node + " is from an earlier release, so the node gets no deploys or backups",
+		Remedy:  upgradeCommands("host", node),
+	}
+}
+
+// upgradeCommands returns the commands that give a node the newest build of a module, and release no other module.
+func upgradeCommands(module, node string) string {
+	return fmt.Sprintf("mesh build %s && mesh assign %[1]s --node %s --latest && mesh deploy %[1]s --no-build", module, node)
+}
+
+// checkHostCurrent holds back a module that would change on an outdated host. One field that the host does not know would make it
+// refuse the whole declaration, and so its own upgrade.
+func (c *composer) checkHostCurrent(placed Placed, resources []schema.Resource) []api.Blocked {
+	module := placed.Assignment.Module
+	if !c.node.HostOutdated || c.input.Mesh.Reverts || slices.Contains(UpgradeModules, module) {
+		return nil
+	}
+	manifest, _ := c.input.Mesh.Manifest(placed.Assignment)
+	if previous := c.input.Previous; previous != nil && previous.Modules[module] == manifest.Digest {
+		if maps.Equal(c.encodeModule(module, previous.Resources), c.encodeModule(module, resources)) {
+			return nil
+		}
+	}
+	refusal := HostOutdatedError(c.node.Name)
+	return []api.Blocked{{Module: module, Reason: refusal.Reason, Message: refusal.Message, Remedy: refusal.Remedy}}
+}
+
+// encodeModule returns the resources that a module would declare, by ID. It omits their order, which depends on the other modules.
+func (c *composer) encodeModule(module string, resources []schema.Resource) map[string]string {
+	if slices.Contains(c.input.Mesh.Stopped, module) {
+		resources = WithoutWorkloads(resources)
+	}
+	encoded := map[string]string{}
+	for _, resource := range resources {
+		if schema.ModuleOf(resource.ID) == module {
+			resource.After = nil
+			text, _ := schema.Canonical(resource) // a failure is reported when the declaration is hashed
+			encoded[resource.ID] = string(text)
+		}
+	}
+	return encoded
+}
