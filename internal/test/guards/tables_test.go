@@ -78,6 +78,7 @@ var tableExceptions = map[string]string{
 	"reconcile/inventory/migrations/0004_registries.sql reads mesh.declarations upwards": "released migrations cannot change",
 	"reconcile/inventory/migrations/0007_accounts.sql reads mesh.builders upwards":       "released migrations cannot change",
 
+	"internal/test/testenv/scans.go writes mesh.commands":             "test fixture that stands in for the hosts",
 	"reconcile/reconciletest/builds.go writes catalogue.instances":    "test fixture that stands in for the catalogue",
 	"reconcile/reconciletest/builds.go writes catalogue.repositories": "test fixture that stands in for the catalogue",
 	"reconcile/reconciletest/builds.go writes catalogue.sources":      "test fixture that stands in for the catalogue",
