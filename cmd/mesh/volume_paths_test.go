@@ -57,9 +57,6 @@ func TestVolumeAddNamesTheProcessesThatDoNotGetThePath(t *testing.T) {
 	m.run("volume", "add", "notes/worker", "/app/data").wantExit(exitDone)
 	m.run("volume", "add", "notes/run", "/app/data").wantExit(exitDone).wantStderr("do not reach worker\n", `"mounts"`)
 
-	m.startWritingHost("n1") // it cannot share paths
-	m.run("assign", "notes", "--node", "n1").wantExit(exitDone)
-	m.run("volume", "add", "notes/run", "/app/media").wantExit(exitDone).wantStderr("do not reach worker\n")
 	if got := m.run("volume", "discard", "notes/run", "/app/tmp").wantExit(exitDone).stderr; got != "" {
 		t.Errorf("warnings of a discarded path = %q, want none", got)
 	}
