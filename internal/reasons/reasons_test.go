@@ -33,11 +33,11 @@ var declared = []struct {
 	{HeldBack, []struct{ file, name string }{
 		{"reconcile/compose/reasons.go", "NotBuilt"}, {"reconcile/compose/routes.go", "HostNameTaken"},
 		{"reconcile/delivery/rejected.go", "RolledBack"}, {"reconcile/internal/release/releases/check.go", "nodeNotReady"},
-		{"reconcile/delivery/holds.go", "dataBusy"}, {"reconcile/delivery/linked.go", "awaitsProvider"},
+		{"reconcile/delivery/holds.go", "dataBusy"}, {"reconcile/delivery/linked.go", "awaitsProvider"}, {"reconcile/api/doc.go", "ReasonHostOutdated"},
 	}},
-	{Nodes, []struct{ file, name string }{{"reconcile/delivery/state.go", "NeverPushed"}}},
+	{Nodes, []struct{ file, name string }{{"reconcile/delivery/state.go", "NeverPushed"}, {"reconcile/api/doc.go", "ReasonHostOutdated"}}},
 	{State, []struct{ file, name string }{{"reconcile/state/apply.go", "NodeNotJoined"}}},
-	{Commands, []struct{ file, name string }{{"reconcile/command/answer.go", "Malformed"}}},
+	{Commands, []struct{ file, name string }{{"reconcile/command/answer.go", "Malformed"}, {"reconcile/api/doc.go", "ReasonHostOutdated"}}},
 	{Why, []struct{ file, name string }{{"reconcile/api/explain.go", "NotAssigned"}}},
 	{Retention, []struct{ file, name string }{{"reconcile/api/retention.go", "StaysDeclared"}}},
 }

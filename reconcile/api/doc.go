@@ -77,7 +77,8 @@ const (
 	ReasonScheduledBackup = "ScheduledBackup"
 	// ReasonComposing comes with [CodeBlocked]. The call can be repeated once a busy controller has computed the subject's declaration.
 	ReasonComposing = "Composing"
-	// ReasonHostOutdated comes with [CodeUnsupported]; the subject is a node whose host must be upgraded first. It is also the reason
-	// of such a node, of a module that is held back there, and of a command that it does not get.
-	ReasonHostOutdated = "HostOutdated"
 )
+
+// ReasonHostOutdated comes with [CodeUnsupported]; the subject is a node whose host must be upgraded first. It is also the reason
+// of such a node, of a module that is held back there, and of a command that it does not get.
+const ReasonHostOutdated = "HostOutdated"
