@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
@@ -14,7 +15,10 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/noengine"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
+
+const releaseCheckTimeout = 10 * time.Second
 
 // Installer installs a mesh on this machine. If Dir already contains an installation, Mesh, Node, Address,
 // Engine and Foundation default to that installation's values.
@@ -81,6 +85,9 @@ func (in *installSteps) install(ctx context.Context) error {
 	if files.Exists(in.Layout().MoveStateFile()) {
 		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
 	}
+	if err := in.checkInstalledRelease(ctx); errors.Is(err, apiclient.ErrTooOldToUpgrade) {
+		return err
+	}
 	if err := errors.Join(in.CheckNoUnfinishedRepair(), in.applyDefaults(), in.ChooseFoundation(), in.checkPrivateRange(), in.checkDomain()); err != nil {
 		return err
 	}
@@ -105,7 +112,7 @@ func (in *installSteps) installationPhases() []journal.Phase {
 		{Name: "keys", Run: in.installKeysAndPrograms},
 		{Name: "registry", Run: in.ensureRegistry},
 		{Name: "carry", Run: in.importShippedImagesAndGoModules},
-		{Name: "source", Run: in.fetchSource},
+		{Name: "source", Run: in.fetchSourceIfUpgradable},
 		{Name: "init build", Run: in.buildInitialModules},
 		{Name: "foundation", Run: in.startFoundation},
 		{Name: "database", Run: in.Servers.PrepareDatabase},
@@ -114,6 +121,36 @@ func (in *installSteps) installationPhases() []journal.Phase {
 		{Name: "builder", Run: in.assignBuilder},
 		{Name: "proof", Run: in.verifyImages},
 	}
+}
+
+// checkInstalledRelease asks the controller of an existing mesh whether this release can upgrade it.
+func (in *installSteps) checkInstalledRelease(ctx context.Context) error {
+	if !in.Layout().HandedOver() {
+		return nil
+	}
+	installed := in.Installation           // Load would replace the options
+	installed.External = ExternalOptions{} // and read password files, which may be pipes
+	if err := installed.Load(); err != nil {
+		return err
+	}
+	client := installed.APIClient()
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(ctx, releaseCheckTimeout)
+	defer cancel()
+	return apiclient.CheckUpgradable(ctx, client)
+}
+
+// fetchSourceIfUpgradable leaves the source of a mesh whose controller is down. The installation may repair that mesh, but must not
+// import an upgrade that it cannot check.
+func (in *installSteps) fetchSourceIfUpgradable(ctx context.Context) (string, error) {
+	err := in.checkInstalledRelease(ctx)
+	if errors.Is(err, apiclient.ErrTooOldToUpgrade) {
+		return "", err
+	}
+	if err != nil && files.Exists(in.Layout().SourceDir()) {
+		return fmt.Sprintf("skipped: %v; mesh-genesis upgrade imports the source", err), nil
+	}
+	return in.fetchSource(ctx)
 }
 
 func (in *installSteps) installKeysAndPrograms(context.Context) (string, error) {

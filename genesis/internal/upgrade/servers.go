@@ -47,7 +47,7 @@ func (u *Upgrader) UpgradeServers(ctx context.Context, options ServerOptions, mo
 	if err := u.in.CheckHasEngine(); err != nil {
 		return err
 	}
-	return u.in.RerunPhases(ctx, journal.Phase{Name: "servers", Run: func(ctx context.Context) (string, error) {
+	return u.runPhases(ctx, journal.Phase{Name: "servers", Run: func(ctx context.Context) (string, error) {
 		client := u.in.APIClient()
 		defer client.Close()
 		mesh := u.Mesh(client)

@@ -15,10 +15,12 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
+	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/rollout"
 	"github.com/mesh-control/mesh/genesis/internal/source"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/hint"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -56,12 +58,26 @@ func (u *Upgrader) Import(ctx context.Context) error {
 	if err := u.in.CheckHasEngine(); err != nil {
 		return err
 	}
-	return u.in.RerunPhases(ctx,
+	return u.runPhases(ctx,
 		journal.Phase{Name: "plugins", Run: u.release.CheckPlugins},
 		journal.Phase{Name: "carry", Run: u.release.Carry},
 		journal.Phase{Name: "source", Run: u.release.FetchSource},
 		journal.Phase{Name: "go", Run: u.checkBuilderGoVersion},
 	)
+}
+
+// runPhases first refuses a mesh that is too old for this release.
+func (u *Upgrader) runPhases(ctx context.Context, phases ...journal.Phase) error {
+	return u.in.RerunPhases(ctx, append([]journal.Phase{{Name: "release", Run: u.checkUpgradable}}, phases...)...)
+}
+
+// checkUpgradable waits for a controller that is restarting.
+func (u *Upgrader) checkUpgradable(ctx context.Context) (string, error) {
+	client := u.in.APIClient()
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
+	defer cancel()
+	return retry.WhileUnavailable(ctx, func() (string, error) { return "", apiclient.CheckUpgradable(ctx, client) })
 }
 
 // Apply imports the release, builds it and rolls it out. With all, it also deploys the modules that applications use.
@@ -102,7 +118,7 @@ func (u *Upgrader) CheckCLIIsInstalled() error {
 
 // ImportImages imports only the release's images and Go modules.
 func (u *Upgrader) ImportImages(ctx context.Context) error {
-	return u.in.RerunPhases(ctx,
+	return u.runPhases(ctx,
 		journal.Phase{Name: "carry", Run: u.release.Carry},
 		journal.Phase{Name: "go", Run: u.checkBuilderGoVersion},
 	)

@@ -211,6 +211,9 @@ func (s *ServerSetup) upgradeMesh(ctx context.Context) error {
 	if !s.Server.Installed {
 		return fmt.Errorf("no mesh is installed in %s on %s: check --dir, or omit --upgrade", s.dir, destination)
 	}
+	if err := s.checkUpgradable(ctx); errors.Is(err, apiclient.ErrTooOldToUpgrade) { // after any other error, the installer checks
+		return err
+	}
 	if err := s.Confirm(ctx, "upgrade the mesh on "+destination+"? Database servers restart if their images have changed."); err != nil {
 		return err
 	}
@@ -222,6 +225,17 @@ func (s *ServerSetup) upgradeMesh(ctx context.Context) error {
 		return err
 	}
 	return s.PrintDone("upgraded the mesh on %s", destination)
+}
+
+// checkUpgradable precedes the new packages, which replace the programs that an older mesh needs.
+func (s *ServerSetup) checkUpgradable(ctx context.Context) error {
+	store := contexts.UserStore()
+	s.Name = store.NameOf(s.Server.Operator.Fingerprint)
+	if _, err := s.connectThroughSSH(ctx, store); err != nil {
+		return err
+	}
+	defer s.Client.Close()
+	return apiclient.CheckUpgradable(ctx, s.Client)
 }
 
 func (s *ServerSetup) installPrograms(ctx context.Context, role server.Role) error {
