@@ -85,8 +85,7 @@
 // A module whose programs are in the package is built by the installer instead, as in an installation, and recorded in the
 // database. The running builder cannot do that: it is of the earlier release.
 //
-// It deploys one module at a time. It pushes whole nodes only if the controller has no operations, as in the first three
-// releases, or if a suspended node would block the deploy of host. It then refuses pending changes to other modules.
+// It deploys one module at a time, so pending changes to other modules stay pending.
 //
 // # Replacing the controller
 //

@@ -14,7 +14,6 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -172,21 +171,7 @@ func (m *mover) checkMove(ctx context.Context, resuming bool) error {
 			return n.Name == m.Node && (n.State == api.NodeFailed || n.State == api.NodeRolledBack)
 		})
 	}
-	problems = append(problems, err, checkNodesCanFollow(nodes.Nodes))
-	builders, err := api.BuilderList.Do(ctx, m.client, api.None{})
-	return errors.Join(append(problems, err, checkBuildersCanFollow(builders.Builders))...)
-}
-
-// checkBuildersCanFollow refuses a move while an old builder runs. It trusts a broker only by fingerprint, so it could
-// not even build its own replacement after the move.
-func checkBuildersCanFollow(builders []api.Builder) error {
-	var problems []error
-	for _, builder := range builders {
-		if builder.Outdated {
-			problems = append(problems, fmt.Errorf("the builder on node %s cannot change brokers: run %s", builder.Node, hint.Upgrade("builder")))
-		}
-	}
-	return errors.Join(problems...)
+	return errors.Join(append(problems, err, checkNodesCanFollow(nodes.Nodes))...)
 }
 
 // checkNodesCanFollow refuses a move that would strand a node, or push changes that the operator has not.

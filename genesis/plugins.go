@@ -73,7 +73,7 @@ func (in *installSteps) changePlugin(ctx context.Context, edit func(plugins.Set)
 func (c pluginChange) run(ctx context.Context) (string, error) {
 	before, err := api.PluginList.Do(ctx, c.client, api.None{})
 	if err != nil {
-		return "", fmt.Errorf("list the plugins: %w; if the controller is of an earlier release, first run %s", err, c.upgradeCommand())
+		return "", fmt.Errorf("list the plugins: %w", err)
 	}
 	switch pending, err := c.isUpgradePending(ctx); {
 	case err != nil:

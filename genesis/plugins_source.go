@@ -73,15 +73,8 @@ func (u *pluginUpgrade) fetchSource(ctx context.Context) (string, error) {
 func (in *installSteps) checkReleaseKeepsPlugins(ctx context.Context, set plugins.Set) (string, error) {
 	client := in.APIClient()
 	defer client.Close()
-	if _, err := in.upgrader().Mesh(client).Module(ctx, "controller"); err != nil { // waits for one that is restarting
-		return "", err
-	}
 	list, err := api.PluginList.Do(ctx, client, api.None{})
-	if api.HasCode(err, api.CodeNotFound) { // the controller is of an earlier release
-		if err := in.checkForkIsKept(ctx); err != nil {
-			return "", err
-		}
-	} else if err != nil {
+	if err != nil {
 		return "", fmt.Errorf("list the controller's plugins: %w; see mesh-genesis status, and run the upgrade again", err)
 	}
 	for _, id := range unstoredPlugins(list, set) {
@@ -99,31 +92,6 @@ func (in *installSteps) checkReleaseKeepsPlugins(ctx context.Context, set plugin
 		return "", fmt.Errorf("%w\nNothing was changed", err)
 	}
 	return "the release compiles with " + strings.Join(slices.Compact(slices.Sorted(slices.Values(append(required, set.IDs()...)))), ", "), nil
-}
-
-// checkForkIsKept refuses to replace source whose main.go has plugins by source without any.
-func (in *installSteps) checkForkIsKept(ctx context.Context) error {
-	has, err := source.HasPlugins(ctx, in.Layout().SourceDir())
-	if err != nil {
-		return err
-	}
-	if !has {
-		return nil
-	}
-	draft, _, err := in.draftSource(ctx, cmp.Or(in.Source, "."), nil)
-	if err != nil {
-		return err
-	}
-	defer draft.Close()
-	keeps, err := source.HasPlugins(ctx, draft.Repository())
-	if err != nil {
-		return err
-	}
-	if !keeps {
-		return errors.New("the controller's main.go has plugins, which the new source lacks: merge the release into your checkout, " +
-			"and pass that with --source. Afterwards, mesh-genesis plugin add makes the checkout unnecessary")
-	}
-	return nil
 }
 
 // unstoredPlugins returns the plugins of a set that run from other source.

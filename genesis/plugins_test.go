@@ -34,8 +34,8 @@ func Main() { for _, a := range added { os.Stdout.WriteString(a.id + "\n") } }`,
 	return repo.Bare
 }
 
-func installSmallRelease(t *testing.T, mainArguments string, set plugins.Set) *installSteps {
-	in := (&Installer{Dir: t.TempDir(), Source: smallRelease(t, mainArguments)}).configureSteps()
+func installSmallRelease(t *testing.T, set plugins.Set) *installSteps {
+	in := (&Installer{Dir: t.TempDir(), Source: smallRelease(t, "")}).configureSteps()
 	in.Keys = &keys.Set{}
 	if err := errors.Join(os.MkdirAll(in.Layout().TempDir(), 0o700), fsutil.WriteJSON(in.Layout().Path(plugins.File), set)); err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func installSmallRelease(t *testing.T, mainArguments string, set plugins.Set) *i
 
 func TestImportedSourceHasTheStoredPlugins(t *testing.T) {
 	t.Parallel()
-	in := installSmallRelease(t, "", plugins.Set{
+	in := installSmallRelease(t, plugins.Set{
 		"no-module": {Files: map[string][]byte{"a.go": []byte(`package a; func Plugin() string { return "no-module" }`)}},
 		"racks": {Files: map[string][]byte{
 			"go.mod":   []byte("module b.org/racks/v2\ngo 1.99\nrequire a.org/mesh v0.0.0\nreplace a.org/mesh => ../mesh\n"),
@@ -85,16 +85,4 @@ func TestImportedSourceHasTheStoredPlugins(t *testing.T) {
 		t.Errorf("without plugins, the tree = %s, %v; want %s", got, err, want)
 	}
 	git(installed, "fsck", "--strict")
-}
-
-func TestOnlyAForkReplacesAForkOfAnEarlierRelease(t *testing.T) {
-	t.Parallel()
-	const fork = "\n\twidgets.Plugin(),\n"
-	for change, refused := range map[[2]string]bool{{"", ""}: false, {fork, fork}: false, {fork, ""}: true} {
-		in := installSmallRelease(t, change[0], nil)
-		in.Source = smallRelease(t, change[1])
-		if err := in.checkForkIsKept(t.Context()); (err != nil) != refused {
-			t.Errorf("plugins %q: error = %v, want a refusal: %v", change, err, refused)
-		}
-	}
 }

@@ -41,7 +41,7 @@ func (in *installSteps) importFromRelease(load func(images.Release) error) (imag
 
 // findRelease decides where and when the mesh gets the files that the package omits.
 //
-// A mesh that was installed with all files gets them at once: it may be air-gapped, or have a builder of an earlier release.
+// A mesh that was installed with all files gets them at once, because it may be air-gapped.
 func (in *installSteps) findRelease() (release images.Release, _ error) {
 	if !files.Exists(filepath.Join(in.CarriedDirectory(), releaseFile)) {
 		return release, nil

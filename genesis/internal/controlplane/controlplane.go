@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/servers"
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
@@ -19,6 +21,8 @@ const Timeout = 2 * time.Minute
 
 // pushTimeout limits the wait for nodes to apply a push. Pulling the builder's images takes minutes on a slow machine.
 const pushTimeout = 15 * time.Minute
+
+const nodePollInterval = 300 * time.Millisecond
 
 // AwaitCatalogue waits until the catalogue has read Mesh's source repository. It returns a summary with the
 // commit and the number of modules found.
@@ -67,7 +71,7 @@ func SetRepositoryToken(ctx context.Context, client *apiclient.Client, repositor
 }
 
 // PushNode pushes the node's pending changes and waits until they are applied.
-func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) error {
+func PushNode(ctx context.Context, client api.Caller, nodeName string) error {
 	plan, retry, err := api.PlanWithRetry(ctx, client, nodeName)
 	if err != nil {
 		return err
@@ -81,7 +85,7 @@ func PushNode(ctx context.Context, client *apiclient.Client, nodeName string) er
 }
 
 // PushUnblocked is like [PushNode], but pushes the other modules before it reports those that are held back.
-func PushUnblocked(ctx context.Context, client *apiclient.Client, nodeName string) error {
+func PushUnblocked(ctx context.Context, client api.Caller, nodeName string) error {
 	plan, retry, err := api.PlanWithRetry(ctx, client, nodeName)
 	if err != nil {
 		return err
@@ -93,7 +97,7 @@ func PushUnblocked(ctx context.Context, client *apiclient.Client, nodeName strin
 	return err
 }
 
-func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, retry bool) error {
+func pushPlan(ctx context.Context, client api.Caller, plan api.PlanOut, retry bool) error {
 	if len(plan.Nodes) == 0 {
 		return nil
 	}
@@ -102,51 +106,72 @@ func pushPlan(ctx context.Context, client *apiclient.Client, plan api.PlanOut, r
 		hashes[node.Node] = node.Hash
 	}
 	// The installer changes modules of the control plane that work only together.
-	pushed, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: hashes, Retry: retry, Whole: plan.Staged})
+	pushed, err := api.DeliveryPush.Do(ctx, client, api.PushIn{Plans: hashes, Retry: retry, Whole: true})
 	if err != nil {
 		return err
 	}
-	generations := map[string]int64{}
-	for _, node := range pushed.Nodes {
-		generations[node.Node] = node.Generation
-	}
 	waitCtx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
-	err = awaitApplied(waitCtx, client, generations)
+	err = awaitApplied(waitCtx, client, pushed.Nodes)
 	if err != nil && waitCtx.Err() != nil && ctx.Err() == nil {
 		return fmt.Errorf("the push was not applied within %s; see mesh status, then run this command again: %w", pushTimeout, err)
 	}
 	return err
 }
 
-func awaitApplied(ctx context.Context, client api.Caller, generations map[string]int64) error {
-	for {
-		waiting := false
-		watched, err := retry.WhileUnavailable(ctx, func() (api.DeliveryWatchOut, error) { // the push may replace the controller
-			return api.DeliveryWatch.Do(ctx, client, api.DeliveryWatchIn{Generations: generations})
-		})
+// awaitApplied outlasts a restart of the controller, which the push may replace.
+func awaitApplied(ctx context.Context, client api.Caller, pushes []api.NodePush) error {
+	for _, push := range pushes {
+		if slices.Contains([]string{api.PushConflict, api.PushLeft, api.NodeSuspended}, push.State) {
+			return fmt.Errorf("push to node %s ended in state %s: %s", push.Node, push.State, push.Message)
+		}
+		if push.Release != 0 {
+			if err := awaitRelease(ctx, client, push.Release); err != nil {
+				return err
+			}
+		}
+		if err := awaitNode(ctx, client, push.Node); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func awaitRelease(ctx context.Context, client api.Caller, id int64) (err error) {
+	var release api.Release
+	for !release.Done() {
+		in := api.ReleaseWatchIn{ID: id, After: release.Revision}
+		release, err = retry.WhileUnavailable(ctx, func() (api.Release, error) { return api.ReleaseWatch.Do(ctx, client, in) })
 		if err != nil {
 			return err
 		}
-		if !watched.Done {
-			continue
+	}
+	if !release.Failed() {
+		return nil
+	}
+	message := release.Message
+	for _, step := range release.Steps {
+		message = schema.JoinOutput(message, step.Fault.Output)
+	}
+	return fmt.Errorf("the push failed: %s", message)
+}
+
+// awaitNode waits for the result of a node's last declaration. A release does not wait for a node that has yet to report.
+func awaitNode(ctx context.Context, client api.Caller, name string) error {
+	for {
+		shown, err := retry.WhileUnavailable(ctx, func() (api.NodeShowOut, error) { return api.NodeShow.Do(ctx, client, api.NodeRef{Node: name}) })
+		if err != nil {
+			return err
 		}
-		for _, node := range watched.Nodes {
-			if node.State == "waiting" { // no report from the host yet; one arrives within seconds of the controller's start
-				waiting = true
-				continue
-			}
-			if node.State != "applied" {
-				return fmt.Errorf("push to node %s ended in state %s: %s", node.Node, node.State, schema.JoinOutput(node.Message, node.Fault.Output))
-			}
+		node := shown.Node
+		if api.ApplyFailed(node.Outcome) {
+			return fmt.Errorf("push to node %s ended in state %s: %s; see mesh node show %[1]s", name, node.Outcome, node.Cause)
 		}
-		if !waiting {
+		if node.Outcome != "" && node.Applied == node.Pushed {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, nodePollInterval) {
 			return ctx.Err()
-		case <-time.After(300 * time.Millisecond):
 		}
 	}
 }

@@ -55,9 +55,6 @@ func (k *keyRepair) run(ctx context.Context) (string, error) {
 
 func readKeyStatus(ctx context.Context, client api.Caller) (api.KeyStatus, error) {
 	status, err := api.KeysShow.Do(ctx, client, api.None{})
-	if refusal, refused := errors.AsType[*api.Error](err); refused && refusal.Reason == api.ReasonUnknownMethod {
-		return status, errors.New("the controller is too old to get new keys: first run mesh-genesis upgrade --apply --all")
-	}
 	if err != nil {
 		return status, err
 	}

@@ -11,7 +11,10 @@ import (
 // CheckCanPush returns an error if a push of the node would be refused, would overlap with an operation, or would deploy
 // something without consent.
 func CheckCanPush(ctx context.Context, caller api.Caller, node string, pushPending bool) error {
-	active, _ := api.OperationList.Do(ctx, caller, api.OperationListIn{Active: true}) // earlier controllers lack the method
+	active, err := api.OperationList.Do(ctx, caller, api.OperationListIn{Active: true})
+	if err != nil {
+		return fmt.Errorf("list the unfinished operations: %w", err)
+	}
 	if len(active.Operations) > 0 && !pushPending {
 		return fmt.Errorf("%s is unfinished; wait for it, or pass --push-pending", active.Operations[0].Name())
 	}

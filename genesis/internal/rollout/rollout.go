@@ -58,63 +58,35 @@ func (s *step) add(args ...string) {
 	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error { return u.runCommand(ctx, args...) })
 }
 
-// addRelease appends the commands that release the last builds of modules, in the given order.
-func (s *step) addRelease(state meshState, modules ...string) {
-	if state.wholeNodes != "" {
-		for _, node := range state.nodesOf(modules...) {
-			s.addPush(state, modules, []string{node})
-		}
-		return
-	}
+// addDeploy appends the commands that release the last builds of modules, in the given order.
+func (s *step) addDeploy(state meshState, modules ...string) {
 	for _, module := range modules {
 		if len(state.nodesOf(module)) > 0 { // a deploy would give it a replica
-			s.add("deploy", module, "--no-build", longTimeout)
+			s.add(deployCommand(module)...)
 		}
 	}
 }
 
-// addPush appends a push that releases modules on the nodes. The new controller may compose applications differently, for example with
-// closed ports. It then deploys only the modules instead.
-func (s *step) addPush(state meshState, modules, nodes []string, flags ...string) {
-	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error {
-		pending, err := pendingOn(ctx, u.Controller, nodes)
-		if err != nil {
-			return err
-		}
-		isApplication := func(module string) bool {
-			return state.modules[module].Repository != state.modules[controller].Repository
-		}
-		if !slices.ContainsFunc(pending, isApplication) {
-			return u.runCommand(ctx, slices.Concat([]string{"push"}, flags, nodes)...)
-		}
-		return u.deployPending(ctx, pending, modules)
-	})
-}
-
-// deployPending deploys those of the modules that are pending.
-func (u Upgrade) deployPending(ctx context.Context, pending, modules []string) error {
-	for _, module := range modules {
-		if !slices.Contains(pending, module) {
-			continue
-		}
-		if err := u.runCommand(ctx, "deploy", module, "--no-build", longTimeout); err != nil {
-			return err
-		}
-	}
-	return nil
+func deployCommand(module string) []string {
+	return []string{"deploy", module, "--no-build", longTimeout}
 }
 
 // addNewDefaults appends a second deploy of the modules that the previous controller has composed, if the new one gives them other defaults.
 func (s *step) addNewDefaults(state meshState) {
 	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error {
-		if canDeploy, err := CanDeploy(ctx, u.Controller); err != nil || !canDeploy {
-			return err
-		}
 		pending, err := pendingOn(ctx, u.Controller, state.nodesOf(catalogue, controller, builder))
 		if err != nil {
 			return err
 		}
-		return u.deployPending(ctx, pending, []string{catalogue, controller, builder})
+		for _, module := range []string{catalogue, controller, builder} {
+			if !slices.Contains(pending, module) {
+				continue
+			}
+			if err := u.runCommand(ctx, deployCommand(module)...); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
@@ -141,14 +113,13 @@ func (u Upgrade) runCommand(ctx context.Context, args ...string) error {
 	return nil
 }
 
-// Run checks that the upgrade would change nothing else, backs up the mesh, and runs the steps until one fails.
+// Run checks that the mesh is ready, backs up the mesh, and runs the steps until one fails.
 func (u Upgrade) Run(ctx context.Context) error {
 	state, err := readMeshState(ctx, u.Controller, u.Node)
 	if err != nil {
 		return err
 	}
-	pending, err := state.checkReady(ctx, u.Controller, u.All)
-	if err != nil {
+	if err := state.checkReady(ctx, u.Controller); err != nil {
 		return fmt.Errorf("the release was imported, but not rolled out: %w", err)
 	}
 	builders, err := u.buildersForGoImage(ctx, state)
@@ -158,7 +129,7 @@ func (u Upgrade) Run(ctx context.Context) error {
 	if err := u.backUpMesh(ctx); err != nil {
 		return err
 	}
-	steps := u.steps(state, pending, builders)
+	steps := u.steps(state, builders)
 	for i, s := range steps {
 		fmt.Fprintf(u.Out, "\n%d/%d %s\n", i+1, len(steps), s.title)
 		for _, action := range s.actions {
@@ -174,9 +145,6 @@ func (u Upgrade) Run(ctx context.Context) error {
 // backup of a partly restored mesh must not become the newest.
 func (u Upgrade) backUpMesh(ctx context.Context) error {
 	status, err := api.BackupStatusShow.Do(ctx, u.Controller, api.None{})
-	if isMissingMethod(err) { // the first release has no backup target
-		return nil
-	}
 	if err != nil {
 		return fmt.Errorf("look up the backup target: %w", err)
 	}
@@ -211,18 +179,13 @@ func (u Upgrade) buildersForGoImage(ctx context.Context, state meshState) (nodes
 
 // steps compiles everything before it replaces anything, so a release that does not compile changes no node. Hosts come
 // last: a new controller supports old hosts, and must be running to notice a host that fails.
-func (u Upgrade) steps(state meshState, pending, builders []string) []step {
-	resume := step{title: "deploy the pending changes to Mesh's modules"}
-	for _, module := range pending {
-		resume.add("deploy", module, "--no-build", longTimeout)
-	}
-
+func (u Upgrade) steps(state meshState, builders []string) []step {
 	toolchain := step{title: "replace the builders' Go toolchain"}
 	for _, node := range builders {
 		toolchain.add("assign", builder, "--node", node, "--set", "toolchain-go="+u.GoImage)
 	}
 	if len(builders) > 0 {
-		toolchain.addRelease(state, builder)
+		toolchain.addDeploy(state, builder)
 	}
 
 	build := step{title: "build the release"}
@@ -230,20 +193,19 @@ func (u Upgrade) steps(state meshState, pending, builders []string) []step {
 	build.addImport(true, controller, catalogue, builder, host)
 
 	control := step{title: "upgrade the control plane, one node at a time"}
-	control.addRelease(state, catalogue, controller, builder) // the controller reads tables that the catalogue migrates
+	control.addDeploy(state, catalogue, controller, builder) // the controller reads tables that the catalogue migrates
 
-	// The registry's program is in an imported image, which builders of earlier releases read again only with
-	// --no-cache. The first release's controller lacks that option, so this step follows the control plane.
+	// The registry's program is in an imported image, whose tag the builder may have cached.
 	store := step{title: "upgrade the registry"}
 	if len(state.nodesOf(registry)) > 0 {
 		store.add("build", registry, "--no-cache")
-		store.addRelease(state, registry)
+		store.addDeploy(state, registry)
 	}
 
 	hosts := u.hostsStep(state)
 	hosts.addNewDefaults(state)
 
-	all := []step{resume, toolchain, build, control, store, hosts, u.otherModulesStep(state)}
+	all := []step{toolchain, build, control, store, hosts, u.otherModulesStep(state)}
 	return slices.DeleteFunc(all, func(s step) bool { return len(s.actions) == 0 })
 }
 
@@ -253,15 +215,8 @@ func (u Upgrade) hostsStep(state meshState) step {
 	if includesOwnNode && !slices.Contains(state.nodesOf(host), u.Node) {
 		hosts.add("assign", host, "--node", u.Node)
 	}
-	if state.wholeNodes == "" && len(state.hosts) > 0 {
+	if len(state.hosts) > 0 {
 		hosts.add("deploy", host, "--no-build", "--batch=10%", longTimeout)
-		return hosts
-	}
-	if includesOwnNode {
-		hosts.addPush(state, []string{host}, []string{u.Node})
-	}
-	if others := slices.DeleteFunc(slices.Clone(state.hosts), func(node string) bool { return node == u.Node }); len(others) > 0 {
-		hosts.addPush(state, []string{host}, others, "--wave=10%", longTimeout)
 	}
 	return hosts
 }
@@ -276,7 +231,7 @@ func (u Upgrade) otherModulesStep(state meshState) step {
 	if u.All {
 		for _, module := range assigned {
 			s.addImport(true, module)
-			s.add("deploy", module, "--no-build", longTimeout)
+			s.addDeploy(state, module)
 		}
 	}
 	return s

@@ -16,8 +16,6 @@ type meshState struct {
 	modules map[string]api.ModuleStatus
 	nodes   map[string]api.Node
 	hosts   []string // the nodes whose host can be upgraded now
-	// wholeNodes is the reason why the upgrade must push nodes. It is empty if the upgrade can deploy single modules.
-	wholeNodes string
 }
 
 func readMeshState(ctx context.Context, caller api.Caller, installationNode string) (meshState, error) {
@@ -39,41 +37,7 @@ func readMeshState(ctx context.Context, caller api.Caller, installationNode stri
 			s.hosts = append(s.hosts, node.Name)
 		}
 	}
-	s.wholeNodes, err = s.whyPushWholeNodes(ctx, caller)
-	return s, err
-}
-
-// CanDeploy reports whether the controller is new enough for this release's mesh deploy.
-func CanDeploy(ctx context.Context, caller api.Caller) (bool, error) {
-	_, err := api.OperationList.Do(ctx, caller, api.OperationListIn{Limit: 1})
-	if isMissingMethod(err) {
-		return false, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("list the operations: %w", err)
-	}
-	return true, nil
-}
-
-func (s meshState) whyPushWholeNodes(ctx context.Context, caller api.Caller) (string, error) {
-	canDeploy, err := CanDeploy(ctx, caller)
-	if err != nil {
-		return "", err
-	}
-	if !canDeploy {
-		return "the controller is too old for this release's mesh deploy", nil
-	}
-	for _, node := range s.nodesOf(host) {
-		if s.nodes[node].Suspended != "" { // a deploy of host would be refused
-			return "node " + node + " is suspended", nil
-		}
-	}
-	return "", nil
-}
-
-// isMissingMethod is for calls that name no object. It ignores the error's reason, which the first releases lack.
-func isMissingMethod(err error) bool {
-	return api.HasCode(err, api.CodeNotFound)
+	return s, nil
 }
 
 func canPush(node api.Node) bool {
@@ -109,44 +73,31 @@ func (s meshState) otherModules() (assigned, unused []string) {
 }
 
 // checkReady requires the whole control plane to be available, because the upgrade stops one of its nodes at a time.
-// If it must push whole nodes, it also refuses their pending changes to other modules, which a push would apply.
-// With all, it returns those of Mesh's own modules instead, which an interrupted upgrade may have left.
-func (s meshState) checkReady(ctx context.Context, caller api.Caller, all bool) (deployFirst []string, _ error) {
-	own, _ := s.otherModules()
+func (s meshState) checkReady(ctx context.Context, caller api.Caller) error {
 	nodes := s.nodesOf(controlPlane...)
 	for _, name := range nodes {
 		if !canPush(s.nodes[name]) {
-			return nil, fmt.Errorf("the control plane's node %s is unreachable or suspended; see mesh node show %[1]s", name)
+			return fmt.Errorf("the control plane's node %s is unreachable or suspended; see mesh node show %[1]s", name)
+		}
+	}
+	for _, name := range s.nodesOf(host) {
+		if s.nodes[name].Suspended != "" { // the deploy would be refused
+			return fmt.Errorf("node %s is suspended; run mesh node resume %[1]s", name)
 		}
 	}
 	nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, s.hosts...))))
 	plan, err := api.DeliveryPlan.Do(ctx, caller, api.PlanIn{Nodes: nodes})
 	if err != nil {
-		return nil, fmt.Errorf("plan the push: %w", err)
+		return fmt.Errorf("plan the push: %w", err)
 	}
-	var pending []string
 	for _, node := range plan.Nodes {
 		for _, module := range upgraded {
 			if _, pinned := node.Pins[module]; pinned {
-				return nil, fmt.Errorf("%s is pinned on %s; unpin it with mesh assign %[1]s --node %[2]s --latest", module, node.Node)
-			}
-		}
-		if s.wholeNodes == "" {
-			continue
-		}
-		for _, module := range pendingModules(node) {
-			if all && slices.Contains(own, module) {
-				deployFirst = append(deployFirst, module)
-			} else if !slices.Contains(upgraded, module) {
-				pending = append(pending, module+" on "+node.Node)
+				return fmt.Errorf("%s is pinned on %s; unpin it with mesh assign %[1]s --node %[2]s --latest", module, node.Node)
 			}
 		}
 	}
-	if len(pending) > 0 {
-		return nil, fmt.Errorf("%s, so the upgrade would also push the pending changes to %s; review them with mesh plan, and push or undo them first",
-			s.wholeNodes, abbreviate(pending))
-	}
-	return slices.Compact(slices.Sorted(slices.Values(deployFirst))), nil
+	return nil
 }
 
 // pendingModules returns the modules that a push would change or hold back. A retry of a resource changes nothing.

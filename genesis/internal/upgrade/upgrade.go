@@ -134,14 +134,11 @@ func (u *Upgrader) checkBuilderGoVersion(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	client := u.in.APIClient()
-	defer client.Close()
-	canDeploy, _ := rollout.CanDeploy(ctx, client) // an import needs no controller, and each accepts a push
-	return goUpgradeAdvice(current, runtime.Version(), u.in.Node, replacement, canDeploy), nil
+	return goUpgradeAdvice(current, runtime.Version(), u.in.Node, replacement), nil
 }
 
 // builderGoVersion returns the Go version that the mesh compiles with. If that is older than this release's, it also
-// returns the imported toolchain image by digest. A tag would not work: builders of earlier releases cache what a tag resolves to.
+// returns the imported toolchain image by digest. A tag would not work: a builder may have cached what a tag resolves to.
 func (u *Upgrader) builderGoVersion(ctx context.Context) (current, replacement string, err error) {
 	_, client, err := u.in.ActiveRegistry(ctx)
 	if err != nil {
@@ -157,14 +154,11 @@ func (u *Upgrader) builderGoVersion(ctx context.Context) (current, replacement s
 	return current, image + "@" + digest, err
 }
 
-func goUpgradeAdvice(currentVersion, requiredVersion, node, image string, canDeploy bool) string {
+func goUpgradeAdvice(currentVersion, requiredVersion, node, image string) string {
 	if version.Compare(currentVersion, requiredVersion) >= 0 {
 		return "the mesh compiles with " + currentVersion
 	}
-	release := "mesh push " + node
-	if canDeploy {
-		release = hint.Apply(controlplane.BuilderModule)
-	}
 	return fmt.Sprintf("this release uses %s, and the mesh was built with %s. Unless you use --apply, run this for each builder:\n"+
-		"        mesh assign builder --node %s --set toolchain-go=%s && %s", requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image, release)
+		"        mesh assign builder --node %s --set toolchain-go=%s && %s",
+		requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image, hint.Apply(controlplane.BuilderModule))
 }

@@ -8,12 +8,9 @@ import (
 func TestUpgradeAdvisesReplacingAnOlderGo(t *testing.T) {
 	t.Parallel()
 	for have, want := range map[string]bool{"go1.26.2": true, "": true, "go1.26.8": false, "go1.26.10": false} {
-		advice := goUpgradeAdvice(have, "go1.26.8", "n1", "image", true)
+		advice := goUpgradeAdvice(have, "go1.26.8", "n1", "image")
 		if strings.Contains(advice, "--set toolchain-go=image && mesh deploy builder --keep-build") != want {
 			t.Errorf("advice for %q = %q, want a command: %v", have, advice, want)
 		}
-	}
-	if advice, want := goUpgradeAdvice("go1.26.2", "go1.26.8", "n1", "image", false), "&& mesh push n1"; !strings.HasSuffix(advice, want) {
-		t.Errorf("advice for an older controller = %q, want it to end with %q", advice, want)
 	}
 }
