@@ -15,13 +15,9 @@ import (
 // The test runs the step-by-step commands in docs/operations/upgrade.md, in a checkout whose upstream has a new commit.
 func TestLongDocumentedUpgradeCommands(t *testing.T) {
 	l := sharedMesh(t)
-	blocks := []string{"git pull\nmake build\n"}
-	for _, first := range []string{"mesh-genesis upgrade --dir $DIR", "mesh assign host"} {
-		block, err := testenv.CodeBlockFrom("../docs/operations/upgrade.md", first)
-		if err != nil {
-			t.Fatal(err)
-		}
-		blocks = append(blocks, block)
+	block, err := testenv.CodeBlockFrom("../docs/operations/upgrade.md", "mesh-genesis upgrade --dir $DIR")
+	if err != nil {
+		t.Fatal(err)
 	}
 	upstream, checkout := filepath.Join(t.TempDir(), "upstream"), filepath.Join(t.TempDir(), "checkout")
 	l.mustRun("git", "clone", "-q", "..", upstream)
@@ -53,7 +49,7 @@ func TestLongDocumentedUpgradeCommands(t *testing.T) {
 	prepared := fmt.Sprintf("export XDG_CACHE_HOME='%s' GOCACHE='%s' GOMODCACHE='%s' DIR='%s'; cd '%s' && ", userCache, compiled, fetched, shared.dir, checkout)
 	before, commands := l.controllerVersion(), 0
 	outputs := map[string]string{}
-	for line := range strings.Lines(strings.Join(blocks, "")) {
+	for line := range strings.Lines("git pull\nmake build\n" + block) {
 		commands++
 		command, _, _ := strings.Cut(line, " #")
 		command = strings.ReplaceAll(strings.TrimSpace(command), "n1", node)

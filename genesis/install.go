@@ -61,7 +61,7 @@ type Installer struct {
 	// ReleaseURL is the directory from which the mesh downloads the files that the package omits. The default is the
 	// one that install.sh used.
 	ReleaseURL string
-	// UpgradeAll makes [Installer.ApplyUpgrade] also deploy the modules that applications use, such as postgres and ingress.
+	// UpgradeAll makes [Installer.ApplyUpgrade] also deploy the modules that applications use, such as postgres.
 	UpgradeAll bool
 	// UpgradePlugins lists directories of plugins that an upgrade adds or replaces, because they need the new release.
 	UpgradePlugins []string

@@ -18,8 +18,8 @@ func (in *Installer) Upgrade(ctx context.Context) error {
 	return in.run(func(s *installSteps) error { return s.upgrader().Import(ctx) })
 }
 
-// ApplyUpgrade imports a release like [Installer.Upgrade], builds it, and rolls out the control plane and then the
-// hosts. It stops at the first failure, and continues there when it is run again. It compiles only the modules for whose
+// ApplyUpgrade imports a release like [Installer.Upgrade], builds it, and rolls out the control plane, every host and the
+// ingresses. It stops at the first failure, and continues there when it is run again. It compiles only the modules for whose
 // source and nodes the release has no programs.
 //
 // It runs the program mesh from in.Programs, which reports the progress of builds and pushes.

@@ -19,22 +19,22 @@ func upgradeCommand() *cobra.Command {
 		Long: "Import this release's images into a running mesh's registry, and its source into the repository that\n" +
 			"the mesh watches. This changes no node, and is safe to repeat. From a checkout, the first run on a\n" +
 			"machine compiles BuildKit, which takes several minutes. A release that would lose a plugin, or cannot\n" +
-			"compile one, is not imported.\n\n" +
+			"compile one, is not imported. Neither is one for a mesh from before release 0.6.\n\n" +
 			"With --apply, the command continues with these steps. It prints each mesh command that it runs, and\n" +
 			"stops at the first failure; run it again to continue.\n\n" +
-			"1. Stop if a node of the control plane is unreachable or suspended, or a module to upgrade is pinned.\n" +
+			"1. Stop if a module to upgrade is pinned or on a suspended node, or if no builder is reachable.\n" +
 			"   Back up the mesh, if backups are scheduled.\n" +
 			"2. If the mesh's Go is older than the release's, give the new one to the builders of this machine's\n" +
 			"   architecture.\n" +
-			"3. Build the controller, catalogue, builder and host from the release's programs. A module with changed\n" +
-			"   source, plugins or a node of another architecture is compiled, which takes several minutes.\n" +
+			"3. Give every node the module host. Build the controller, catalogue, builder, host and ingress from the\n" +
+			"   release's programs. A module with changed source, plugins or a node of another architecture is\n" +
+			"   compiled, which takes several minutes.\n" +
 			"4. Deploy the catalogue, controller and builder. A single controller is briefly unreachable.\n" +
-			"5. Give the module registry, if it is assigned, the release's program.\n" +
-			"6. Give the first node the module host, and deploy that in batches of 10%.\n" +
-			"7. With --all, deploy the modules that applications use, such as postgres and ingress. This restarts\n" +
-			"   the servers that have changed, within their major versions.\n\n" +
-			"It ends with a list of what it left: nodes that are unreachable, suspended or without the module\n" +
-			"host, and modules that it did not deploy.",
+			"5. Deploy the host in batches of 10%. An unreachable node gets it when it returns.\n" +
+			"6. Deploy the registry and the ingress, if they are assigned. The ingress hands its connections over.\n" +
+			"7. With --all, deploy the modules that applications use, such as postgres. This restarts the servers\n" +
+			"   that have changed, within their major versions.\n\n" +
+			"It ends with a list of the nodes and modules that it left.",
 		Example: "  mesh-genesis upgrade --dir /srv/mesh --apply",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if apply {
@@ -46,14 +46,14 @@ func upgradeCommand() *cobra.Command {
 			if err := in.Upgrade(cmd.Context()); err != nil {
 				return err
 			}
-			fmt.Println("\nnext: mesh repo refresh; mesh build controller catalogue builder host; mesh push --behind")
+			fmt.Println("\nnext: repeat the command with --apply")
 			return nil
 		},
 	}
 	addDirFlag(cmd, &in.Dir)
 	addReleaseFlags(cmd, in)
 	cmd.Flags().BoolVar(&apply, "apply", false, "after the import, build the release and roll it out")
-	cmd.Flags().BoolVar(&in.UpgradeAll, "all", false, "with --apply, also deploy the modules that applications use, such as postgres and ingress")
+	cmd.Flags().BoolVar(&in.UpgradeAll, "all", false, "with --apply, also deploy the modules that applications use, such as postgres")
 	cmd.Flags().StringArrayVar(&in.UpgradePlugins, "plugin", nil, "directory with a plugin's source for this release, which replaces the stored one; may be repeated")
 	return cmd
 }

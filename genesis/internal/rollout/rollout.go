@@ -11,25 +11,25 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// Mesh's own modules that an upgrade replaces. The others, such as postgres and ingress, serve applications.
+// Mesh's own modules that an upgrade replaces. Replacing the others, such as postgres, would interrupt applications.
 const (
 	controller = "controller"
 	catalogue  = "catalogue"
 	builder    = "builder"
 	registry   = "registry"
 	host       = "host"
+	ingress    = "ingress"
 )
 
 var (
 	controlPlane = ownmodules.ControlPlane.Modules()
-	upgraded     = append(slices.Clone(controlPlane), host)
+	upgraded     = append(slices.Clone(controlPlane), host, ingress)
 )
 
 // longTimeout allows for builds with an empty cache, and for pushes to a large fleet.
@@ -39,9 +39,8 @@ const longTimeout = "--timeout=2h"
 type Upgrade struct {
 	Controller api.Caller
 	RunCLI     func(ctx context.Context, args ...string) error
-	Node       string // the installation's node, whose host no package upgrades
 	GoImage    string // toolchain image to give the builders first; "" keeps theirs
-	All        bool   // also deploy the modules that applications use
+	All        bool   // also deploy the other modules, such as postgres
 	Out        io.Writer
 	// ImportPackaged makes the release's programs the current builds of modules, and returns those that must be compiled.
 	ImportPackaged func(ctx context.Context, modules []string) (remaining []string, err error)
@@ -67,14 +66,53 @@ func (s *step) addDeploy(state meshState, modules ...string) {
 	}
 }
 
-func deployCommand(module string) []string {
-	return []string{"deploy", module, "--no-build", longTimeout}
+// deployCommand retries, because an operator repeats an upgrade after correcting why it was rolled back.
+func deployCommand(module string, flags ...string) []string {
+	return slices.Concat([]string{"deploy", module, "--no-build", "--retry", longTimeout}, flags)
+}
+
+// addDeployAfterHosts is like addDeploy, for a module that an outdated host does not get.
+func (s *step) addDeployAfterHosts(state meshState, module string) {
+	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error {
+		reachable := state.reachableNodesOf(module)
+		if len(reachable) == len(state.nodesOf(module)) {
+			return u.runCommand(ctx, deployCommand(module)...)
+		}
+		plan, err := api.ReleasePreview.Do(ctx, u.Controller, api.ReleaseIn{Module: module, Retry: true})
+		if err != nil {
+			return fmt.Errorf("plan the deploy of %s: %w", module, err)
+		}
+		if len(plan.Blocked) == 0 {
+			return u.runCommand(ctx, deployCommand(module)...)
+		}
+		fmt.Fprintf(u.Out, "%s cannot be deployed on all its nodes: %s\n", module, api.Messages(plan.Blocked))
+		return u.pushIfOnlyPending(ctx, module, reachable)
+	})
+}
+
+// pushIfOnlyPending releases a module on those of the nodes where a push changes only what the upgrade replaces.
+func (u Upgrade) pushIfOnlyPending(ctx context.Context, module string, nodes []string) error {
+	isOther := func(name string) bool { return name != module && !slices.Contains(upgraded, name) }
+	var pushed []string
+	for _, node := range nodes {
+		pending, err := pendingOn(ctx, u.Controller, []string{node})
+		if err != nil {
+			return err
+		}
+		if slices.Contains(pending, module) && !slices.ContainsFunc(pending, isOther) {
+			pushed = append(pushed, node)
+		}
+	}
+	if len(pushed) == 0 {
+		return nil
+	}
+	return u.runCommand(ctx, slices.Concat([]string{"push", longTimeout}, pushed)...)
 }
 
 // addNewDefaults appends a second deploy of the modules that the previous controller has composed, if the new one gives them other defaults.
 func (s *step) addNewDefaults(state meshState) {
 	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error {
-		pending, err := pendingOn(ctx, u.Controller, state.nodesOf(catalogue, controller, builder))
+		pending, err := pendingOn(ctx, u.Controller, state.reachableNodesOf(catalogue, controller, builder))
 		if err != nil {
 			return err
 		}
@@ -97,11 +135,24 @@ func (s *step) addImport(compile bool, modules ...string) {
 		if err != nil {
 			return fmt.Errorf("import the release's programs: %w; fix the cause and run the upgrade again", err)
 		}
-		if !compile || len(remaining) == 0 {
+		if !compile {
 			return nil
 		}
-		return u.runCommand(ctx, slices.Concat([]string{"build"}, remaining, []string{longTimeout})...)
+		return u.buildBehind(ctx, remaining)
 	})
+}
+
+// buildBehind skips the modules that are up to date. After an interruption, the builders may be too old for the controller's jobs.
+func (u Upgrade) buildBehind(ctx context.Context, modules []string) error {
+	now, err := readMeshState(ctx, u.Controller)
+	if err != nil {
+		return err
+	}
+	behind := slices.DeleteFunc(modules, func(module string) bool { return now.modules[module].State == "ok" })
+	if len(behind) == 0 {
+		return nil
+	}
+	return u.runCommand(ctx, slices.Concat([]string{"build"}, behind, []string{longTimeout})...)
 }
 
 func (u Upgrade) runCommand(ctx context.Context, args ...string) error {
@@ -115,7 +166,7 @@ func (u Upgrade) runCommand(ctx context.Context, args ...string) error {
 
 // Run checks that the mesh is ready, backs up the mesh, and runs the steps until one fails.
 func (u Upgrade) Run(ctx context.Context) error {
-	state, err := readMeshState(ctx, u.Controller, u.Node)
+	state, err := readMeshState(ctx, u.Controller)
 	if err != nil {
 		return err
 	}
@@ -138,7 +189,7 @@ func (u Upgrade) Run(ctx context.Context) error {
 			}
 		}
 	}
-	return u.printSummary(ctx, state)
+	return u.printSummary(ctx)
 }
 
 // backUpMesh precedes the release's migrations, which cannot be undone. It respects a schedule that is off or paused: the
@@ -177,48 +228,57 @@ func (u Upgrade) buildersForGoImage(ctx context.Context, state meshState) (nodes
 	return nodes, nil
 }
 
-// steps compiles everything before it replaces anything, so a release that does not compile changes no node. Hosts come
-// last: a new controller supports old hosts, and must be running to notice a host that fails.
+// steps compiles everything before it replaces anything: a release that does not compile then changes no node, and the new controller
+// gives the old builders no job. It sends an old host only the control plane and its own upgrade, so the other modules follow the hosts.
 func (u Upgrade) steps(state meshState, builders []string) []step {
 	toolchain := step{title: "replace the builders' Go toolchain"}
 	for _, node := range builders {
 		toolchain.add("assign", builder, "--node", node, "--set", "toolchain-go="+u.GoImage)
 	}
 	if len(builders) > 0 {
-		toolchain.addDeploy(state, builder)
+		toolchain.add("deploy", builder, "--keep-build", longTimeout)
 	}
-
-	build := step{title: "build the release"}
-	build.add("repo", "refresh", state.modules[controller].Repository)
-	build.addImport(true, controller, catalogue, builder, host)
 
 	control := step{title: "upgrade the control plane, one node at a time"}
 	control.addDeploy(state, catalogue, controller, builder) // the controller reads tables that the catalogue migrates
 
-	// The registry's program is in an imported image, whose tag the builder may have cached.
-	store := step{title: "upgrade the registry"}
-	if len(state.nodesOf(registry)) > 0 {
-		store.add("build", registry, "--no-cache")
-		store.addDeploy(state, registry)
-	}
-
-	hosts := u.hostsStep(state)
+	hosts := step{title: "upgrade the hosts"}
+	hosts.add(deployCommand(host, "--batch=10%")...)
 	hosts.addNewDefaults(state)
 
-	all := []step{toolchain, build, control, store, hosts, u.otherModulesStep(state)}
+	// The registry's build only copies an imported image, whose tag the builder may have cached.
+	store := step{title: "upgrade the registry"}
+	if state.runsOwn(registry) {
+		store.add("build", registry, "--no-cache")
+		store.addDeployAfterHosts(state, registry)
+	}
+
+	ingresses := step{title: "upgrade the ingresses"}
+	if state.runsOwn(ingress) {
+		ingresses.addDeployAfterHosts(state, ingress)
+	}
+
+	all := []step{toolchain, buildStep(state), control, hosts, store, ingresses, u.otherModulesStep(state)}
 	return slices.DeleteFunc(all, func(s step) bool { return len(s.actions) == 0 })
 }
 
-func (u Upgrade) hostsStep(state meshState) step {
-	hosts := step{title: "upgrade the hosts"}
-	includesOwnNode := slices.Contains(state.hosts, u.Node)
-	if includesOwnNode && !slices.Contains(state.nodesOf(host), u.Node) {
-		hosts.add("assign", host, "--node", u.Node)
+// buildStep first assigns the host, because a module is built for the platforms of its nodes.
+func buildStep(state meshState) step {
+	s := step{title: "build the release"}
+	if nodes := state.nodesToGiveHost(); len(nodes) > 0 {
+		assign := []string{"assign", host, "--cordoned"}
+		for _, node := range nodes {
+			assign = append(assign, "--node", node)
+		}
+		s.add(assign...)
 	}
-	if len(state.hosts) > 0 {
-		hosts.add("deploy", host, "--no-build", "--batch=10%", longTimeout)
+	s.add("repo", "refresh", state.modules[controller].Repository)
+	modules := []string{controller, catalogue, builder, host}
+	if state.runsOwn(ingress) {
+		modules = append(modules, ingress)
 	}
-	return hosts
+	s.addImport(true, modules...)
+	return s
 }
 
 // otherModulesStep imports a module that is in use only to deploy it, because the next push of its node would restart it.
@@ -231,26 +291,31 @@ func (u Upgrade) otherModulesStep(state meshState) step {
 	if u.All {
 		for _, module := range assigned {
 			s.addImport(true, module)
-			s.addDeploy(state, module)
+			s.addDeployAfterHosts(state, module)
 		}
 	}
 	return s
 }
 
 // printSummary lists the nodes and the modules of Mesh that the upgrade left to the operator.
-func (u Upgrade) printSummary(ctx context.Context, before meshState) error {
-	now, err := readMeshState(ctx, u.Controller, u.Node)
+func (u Upgrade) printSummary(ctx context.Context) error {
+	now, err := readMeshState(ctx, u.Controller)
 	if err != nil {
 		return fmt.Errorf("the release was rolled out, but its result is unknown: %w", err)
 	}
-	var skipped, unmanaged, behind, unbuilt []string
-	for name := range now.nodes {
+	var late, skipped, pending, behind, unbuilt []string
+	for name, node := range now.nodes {
 		switch {
-		case slices.Contains(before.hosts, name):
-		case slices.Contains(now.nodesOf(host), name):
+		case !slices.Contains(now.nodesOf(host), name):
 			skipped = append(skipped, name)
-		default:
-			unmanaged = append(unmanaged, name)
+		case !canPush(node):
+			late = append(late, name)
+		}
+		for _, module := range node.Modules {
+			isSent := module.Told == module.Declared && len(module.Blocked) == 0
+			if (module.Module == registry || module.Module == ingress) && !isSent {
+				pending = append(pending, module.Module+" on "+name)
+			}
 		}
 	}
 	for name, module := range now.modules {
@@ -266,9 +331,10 @@ func (u Upgrade) printSummary(ctx context.Context, before meshState) error {
 		names  []string
 		format string
 	}{
-		{skipped, "nodes     %s: unreachable or suspended; later, run " + hint.ReleaseBuild(host) + "\n"},
+		{late, "nodes     %s: unreachable; each upgrades its host when it returns\n"},
+		{skipped, "hosts     %s: suspended, or not joined yet; later, run the upgrade again\n"},
+		{pending, "pending   %s: run the upgrade again when all nodes are reachable\n"},
 		{unbuilt, "VMs       keep running; before you next build one, run mesh build %s\n"},
-		{unmanaged, "hosts     %s: upgrade the package mesh-host there, or run mesh assign host --node NODE and " + hint.Apply(host) + "\n"},
 		{behind, "modules   %s: not replaced, because applications use them; upgrade with --all, or run mesh deploy MODULE\n"},
 	} {
 		if len(rest.names) > 0 {

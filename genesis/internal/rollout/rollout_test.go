@@ -19,11 +19,11 @@ type fakeMesh struct {
 	modules  []api.ModuleStatus
 	nodes    []api.Node
 	plan     []api.NodePlan
-	failing  string   // a command that fails
-	packaged []string // the modules whose programs the release has
+	blocked  []api.Blocked // of each deploy's plan
+	failing  string        // a command that fails
+	packaged []string      // the modules whose programs the release has
 	backups  api.BackupStatus
 	all      bool
-	after    map[string]func() // the effects of commands
 	commands []string
 	out      strings.Builder
 }
@@ -39,11 +39,51 @@ func newFakeMesh() *fakeMesh {
 	} {
 		m.modules = append(m.modules, api.ModuleStatus{Module: name, Repository: "mesh.git", Nodes: nodes})
 	}
-	m.modules = append(m.modules, api.ModuleStatus{Module: "ingress", Repository: "mesh.git", State: "behind", Nodes: []string{"up"}})
+	m.modules = append(m.modules, api.ModuleStatus{Module: "ingress", Repository: "mesh.git", State: "behind", Nodes: []string{"up", "down", "n2"}})
 	return m
 }
 
+func (m *fakeMesh) module(name string) *api.ModuleStatus {
+	return &m.modules[slices.IndexFunc(m.modules, func(s api.ModuleStatus) bool { return s.Module == name })]
+}
+
+func (m *fakeMesh) mustUpgrade(t *testing.T, goImage string) {
+	t.Helper()
+	if err := m.upgrade(t.Context(), goImage); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// commandsWith returns the commands that contain any of the texts.
+func (m *fakeMesh) commandsWith(texts ...string) []string {
+	return slices.DeleteFunc(slices.Clone(m.commands), func(command string) bool {
+		return !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(command, text) })
+	})
+}
+
+func deploy(module string) string { return "deploy " + module + " --no-build --retry --timeout=2h" }
+
+func changes(node string, modules ...string) api.NodePlan {
+	plan := api.NodePlan{Node: node}
+	for _, module := range modules {
+		plan.Changes = append(plan.Changes, api.Change{Resource: module + "/server", Action: "recreate"})
+	}
+	return plan
+}
+
+func assertCommands(t *testing.T, got []string, want ...string) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Errorf("commands:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
 func (m *fakeMesh) Post(_ context.Context, path string, body []byte) ([]byte, error) {
+	var asked api.PlanIn
+	if err := json.Unmarshal(body, &asked); err != nil {
+		return nil, err
+	}
+	plan := slices.DeleteFunc(slices.Clone(m.plan), func(p api.NodePlan) bool { return !slices.Contains(asked.Nodes, p.Node) })
 	agent := schema.Agent{Platform: "linux/" + runtime.GOARCH}
 	if strings.Contains(string(body), `"ci"`) {
 		agent.Platform = "linux/riscv64"
@@ -52,7 +92,8 @@ func (m *fakeMesh) Post(_ context.Context, path string, body []byte) ([]byte, er
 		api.ModuleList.Path():       api.ModuleListOut{Modules: m.modules},
 		api.NodeList.Path():         api.NodeListOut{Nodes: m.nodes},
 		api.NodeShow.Path():         api.NodeShowOut{Agent: agent},
-		api.DeliveryPlan.Path():     api.PlanOut{Nodes: m.plan},
+		api.DeliveryPlan.Path():     api.PlanOut{Nodes: plan},
+		api.ReleasePreview.Path():   api.ReleasePlan{Blocked: m.blocked},
 		api.BackupStatusShow.Path(): m.backups,
 	}[path])
 }
@@ -60,9 +101,6 @@ func (m *fakeMesh) Post(_ context.Context, path string, body []byte) ([]byte, er
 func (m *fakeMesh) upgrade(ctx context.Context, goImage string) error {
 	run := func(_ context.Context, args ...string) error {
 		m.commands = append(m.commands, strings.Join(args, " "))
-		if effect := m.after[strings.Join(args, " ")]; effect != nil {
-			effect()
-		}
 		if strings.Join(args, " ") == m.failing {
 			return errors.New("exit status 4")
 		}
@@ -78,61 +116,104 @@ func (m *fakeMesh) upgrade(ctx context.Context, goImage string) error {
 		}
 		return remaining, nil
 	}
-	return Upgrade{Controller: m, RunCLI: run, ImportPackaged: importPackaged, All: m.all, Node: "n1", GoImage: goImage, Out: &m.out}.Run(ctx)
+	return Upgrade{Controller: m, RunCLI: run, ImportPackaged: importPackaged, All: m.all, GoImage: goImage, Out: &m.out}.Run(ctx)
 }
 
 func TestUpgradeCompilesOnlyModulesWithoutPackagedPrograms(t *testing.T) {
 	t.Parallel()
-	for all, last := range map[bool][]string{false: nil, true: {"import postgres", "deploy postgres --no-build --timeout=2h"}} {
+	for all, last := range map[bool][]string{false: nil, true: {"import postgres", deploy("postgres")}} {
 		m := newFakeMesh()
-		m.all, m.packaged = all, []string{catalogue, builder, host, "postgres", "resolver", "mesh-redis"}
+		m.all = all
+		m.packaged = []string{catalogue, builder, host, ingress, "postgres", "resolver", "mesh-redis"}
 		m.modules = append(m.modules,
 			api.ModuleStatus{Module: "postgres", Repository: "mesh.git", Digest: "built", Nodes: []string{"n1"}},
 			api.ModuleStatus{Module: "shop", Repository: "shop.git", Digest: "built", Nodes: []string{"n1"}},
 			api.ModuleStatus{Module: "resolver", Repository: "mesh.git", Digest: "built"},
 			api.ModuleStatus{Module: "mesh-redis", Repository: "mesh.git"})
-		if err := m.upgrade(t.Context(), ""); err != nil {
-			t.Fatal(err)
-		}
-		got := slices.DeleteFunc(m.commands, func(c string) bool {
-			return strings.HasPrefix(c, "assign") || (strings.HasPrefix(c, "deploy") && !strings.Contains(c, "postgres"))
-		})
-		want := append([]string{
-			"repo refresh mesh.git", "import catalogue", "import builder", "import host", "build controller --timeout=2h",
-			"build registry --no-cache", "import resolver",
-		}, last...)
-		if !slices.Equal(got, want) {
-			t.Errorf("all = %v: commands = %q, want %q", all, got, want)
-		}
+		m.mustUpgrade(t, "")
+		assertCommands(t, m.commandsWith("import", "build controller", "postgres"), append([]string{
+			"import catalogue", "import builder", "import host", "import ingress", "build controller --timeout=2h", "import resolver",
+		}, last...)...)
+	}
+}
+
+func TestRepeatedUpgradeNeedsNoBuilderBeforeItHasDeployedThat(t *testing.T) {
+	t.Parallel()
+	m := newFakeMesh()
+	for i := range m.modules {
+		m.modules[i].State = "ok"
+	}
+	m.mustUpgrade(t, "")
+	assertCommands(t, m.commandsWith("build controller", "build registry", "deploy builder"), deploy(builder), "build registry --no-cache")
+}
+
+func TestUpgradeReplacesGoWithoutUpgradingTheBuilders(t *testing.T) {
+	t.Parallel()
+	m := newFakeMesh()
+	m.mustUpgrade(t, "go@digest")
+	assertCommands(t, m.commands[:2], "assign builder --node n1 --set toolchain-go=go@digest", "deploy builder --keep-build --timeout=2h")
+	if want := "builder on ci is linux/riscv64"; !strings.Contains(m.out.String(), want) {
+		t.Errorf("output does not contain %q:\n%s", want, &m.out)
+	}
+}
+
+func TestUpgradeGivesTheHostToEveryNodeThatCanTakeIt(t *testing.T) {
+	t.Parallel()
+	m := newFakeMesh()
+	m.nodes = append(m.nodes,
+		api.Node{Name: "off", State: api.NodeSilent}, api.Node{Name: "invited", State: api.NodeNeverHeard}, api.Node{Name: "paused", Suspended: "by ada"})
+	m.nodes[2].State = api.NodeSilent // one of two builders
+	m.mustUpgrade(t, "")
+	assertCommands(t, m.commandsWith("assign"), "assign host --cordoned --node n1 --node off --node packaged")
+	if want := "nodes     ci, down: unreachable"; !strings.Contains(m.out.String(), want) {
+		t.Errorf("output does not contain %q:\n%s", want, &m.out)
+	}
+}
+
+func TestUpgradeLeavesAnotherModuleNamedIngress(t *testing.T) {
+	t.Parallel()
+	m := newFakeMesh()
+	m.module(ingress).Repository = "apps.git"
+	m.mustUpgrade(t, "")
+	assertCommands(t, m.commandsWith(ingress))
+}
+
+func TestUpgradePushesTheIngressIfAnUnreachableNodeBlocksItsDeploy(t *testing.T) {
+	t.Parallel()
+	m := newFakeMesh()
+	m.blocked = []api.Blocked{{Module: ingress, Message: "the host on down is outdated"}}
+	m.plan = []api.NodePlan{changes("up", ingress), changes("down", ingress), changes("n2", ingress, "shop")}
+	m.nodes[4].Modules = []api.NodeModule{{Module: ingress, Told: "old", Declared: "new"}}
+	m.mustUpgrade(t, "")
+	assertCommands(t, m.commandsWith("push", "deploy ingress"), "push --timeout=2h up")
+	if want := "pending   ingress on down:"; !strings.Contains(m.out.String(), want) {
+		t.Errorf("output does not contain %q:\n%s", want, &m.out)
 	}
 }
 
 func TestUpgradeAppliesNewControllersDefaultsToControlPlaneOnly(t *testing.T) {
 	t.Parallel()
 	m := newFakeMesh()
-	m.plan = []api.NodePlan{{Changes: []api.Change{{Resource: "shop/server", Action: "recreate"}, {Resource: "catalogue/server", Action: "recreate"}}}}
-	if err := m.upgrade(t.Context(), ""); err != nil {
-		t.Fatal(err)
-	}
-	got := slices.DeleteFunc(m.commands, func(c string) bool { return !strings.Contains(c, "deploy catalogue") && !strings.Contains(c, "shop") })
-	if want := slices.Repeat([]string{strings.Join(deployCommand(catalogue), " ")}, 2); !slices.Equal(got, want) {
-		t.Errorf("deploys = %q, want %q", got, want)
-	}
+	m.plan = []api.NodePlan{changes("n1", "shop", catalogue)}
+	m.mustUpgrade(t, "")
+	assertCommands(t, m.commandsWith("deploy catalogue", "shop"), deploy(catalogue), deploy(catalogue))
 }
 
 func TestUpgradeChangesNothingInMeshThatIsNotReady(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*fakeMesh){
-		"node n2 is unreachable":     func(m *fakeMesh) { m.nodes[1].State = api.NodeSilent },
-		"node ci is unreachable or":  func(m *fakeMesh) { m.nodes[2].Suspended = "maintenance" },
-		"controller is pinned on n1": func(m *fakeMesh) { m.plan = []api.NodePlan{{Node: "n1", Pins: map[string]api.Pin{controller: {}}}} },
-		"mesh node resume up":        func(m *fakeMesh) { m.nodes[3].Suspended = "maintenance" },
+		"no node of the module builder": func(m *fakeMesh) { m.module(builder).Nodes = []string{"down"} },
+		"mesh node resume ci":           func(m *fakeMesh) { m.nodes[2].Suspended = "maintenance" },
+		"mesh node resume up":           func(m *fakeMesh) { m.nodes[3].Suspended = "maintenance" },
+		"controller is pinned on n1":    func(m *fakeMesh) { m.plan = []api.NodePlan{{Node: "n1", Pins: map[string]api.Pin{controller: {}}}} },
 	} {
-		m := newFakeMesh()
-		change(m)
-		if err := m.upgrade(t.Context(), "go@digest"); err == nil || !strings.Contains(err.Error(), want) || len(m.commands) > 0 {
-			t.Errorf("error = %v, commands = %q; want %q and no command", err, m.commands, want)
-		}
+		t.Run(want, func(t *testing.T) {
+			m := newFakeMesh()
+			change(m)
+			if err := m.upgrade(t.Context(), "go@digest"); err == nil || !strings.Contains(err.Error(), want) || len(m.commands) > 0 {
+				t.Errorf("error = %v, commands = %q; want %q and no command", err, m.commands, want)
+			}
+		})
 	}
 }
 
@@ -140,10 +221,11 @@ func TestUpgradeBacksUpAndDeploysOnlyItsModules(t *testing.T) {
 	t.Parallel()
 	all := []string{
 		"backup run _mesh --timeout=2h",
-		"repo refresh mesh.git", "build controller catalogue builder host --timeout=2h",
-		"deploy catalogue --no-build --timeout=2h", "deploy controller --no-build --timeout=2h", "deploy builder --no-build --timeout=2h",
-		"build registry --no-cache", "deploy registry --no-build --timeout=2h",
-		"assign host --node n1", "deploy host --no-build --batch=10% --timeout=2h",
+		"assign host --cordoned --node n1 --node packaged", "repo refresh mesh.git", "build controller catalogue builder host ingress --timeout=2h",
+		deploy(catalogue), deploy(controller), deploy(builder),
+		deploy(host) + " --batch=10%",
+		"build registry --no-cache", deploy(registry),
+		deploy(ingress),
 	}
 	scheduled := api.BackupStatus{Location: "/backups", Next: time.Now()}
 	for _, c := range []struct {
@@ -155,7 +237,8 @@ func TestUpgradeBacksUpAndDeploysOnlyItsModules(t *testing.T) {
 		{name: "no target", want: all[1:]},
 		{name: "paused backups", backups: api.BackupStatus{Location: "/backups"}, want: all[1:]},
 		{name: "failed backup", backups: scheduled, failing: all[0], want: all[:1]},
-		{name: "failed controller", backups: scheduled, failing: all[4], want: all[:5]},
+		{name: "failed controller", backups: scheduled, failing: all[5], want: all[:6]},
+		{name: "failed host", backups: scheduled, failing: all[7], want: all[:8]},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := newFakeMesh()
@@ -165,9 +248,7 @@ func TestUpgradeBacksUpAndDeploysOnlyItsModules(t *testing.T) {
 			if err := m.upgrade(t.Context(), ""); (err != nil) != (c.failing != "") {
 				t.Errorf("error = %v, want one only if a command fails", err)
 			}
-			if !slices.Equal(m.commands, c.want) {
-				t.Errorf("commands = %q, want %q", m.commands, c.want)
-			}
+			assertCommands(t, m.commands, c.want...)
 		})
 	}
 }

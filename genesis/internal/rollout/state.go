@@ -15,10 +15,9 @@ import (
 type meshState struct {
 	modules map[string]api.ModuleStatus
 	nodes   map[string]api.Node
-	hosts   []string // the nodes whose host can be upgraded now
 }
 
-func readMeshState(ctx context.Context, caller api.Caller, installationNode string) (meshState, error) {
+func readMeshState(ctx context.Context, caller api.Caller) (meshState, error) {
 	s := meshState{modules: map[string]api.ModuleStatus{}, nodes: map[string]api.Node{}}
 	modules, err := api.ModuleList.Do(ctx, caller, api.None{})
 	if err != nil {
@@ -33,9 +32,6 @@ func readMeshState(ctx context.Context, caller api.Caller, installationNode stri
 	}
 	for _, node := range nodes.Nodes {
 		s.nodes[node.Name] = node
-		if canPush(node) && (node.Name == installationNode || slices.Contains(s.modules[host].Nodes, node.Name)) {
-			s.hosts = append(s.hosts, node.Name)
-		}
 	}
 	return s, nil
 }
@@ -56,42 +52,64 @@ func (s meshState) nodesOf(modules ...string) (nodes []string) {
 	return nodes
 }
 
-// otherModules returns Mesh's modules beyond the control plane and the host that the mesh has built. It omits those of
+func (s meshState) reachableNodesOf(modules ...string) []string {
+	return slices.DeleteFunc(s.nodesOf(modules...), func(node string) bool { return !canPush(s.nodes[node]) })
+}
+
+// nodesToGiveHost includes unreachable nodes, which find the deploy when they return. A suspended node would block that deploy, and
+// one that has never reported has no known platform.
+func (s meshState) nodesToGiveHost() (nodes []string) {
+	for _, name := range slices.Sorted(maps.Keys(s.nodes)) {
+		node := s.nodes[name]
+		if node.Suspended == "" && node.State != api.NodeNeverHeard && !slices.Contains(s.modules[host].Nodes, name) {
+			nodes = append(nodes, name)
+		}
+	}
+	return nodes
+}
+
+// runsOwn reports whether a module is assigned, and follows Mesh's source.
+func (s meshState) runsOwn(module string) bool {
+	m := s.modules[module]
+	return len(m.Nodes) > 0 && m.Repository == s.modules[controller].Repository && m.Suspended == ""
+}
+
+// otherModules returns Mesh's modules that the mesh has built, apart from those that each upgrade deploys. It omits those of
 // virtual and physical machines, which an operator replaces on request.
 func (s meshState) otherModules() (assigned, unused []string) {
 	for _, name := range slices.Sorted(maps.Keys(s.modules)) {
 		switch m := s.modules[name]; {
 		case m.Repository != s.modules[controller].Repository || m.Digest == "" || m.Suspended != "":
-		case slices.Contains(upgraded, name) || ownmodules.BuiltOnRequest(name):
-		case len(m.Nodes) > 0:
-			assigned = append(assigned, name)
-		default:
+		case ownmodules.BuiltOnRequest(name), name == host, ownmodules.ControlPlane.Includes(name):
+		case len(m.Nodes) == 0:
 			unused = append(unused, name)
+		case name != ingress:
+			assigned = append(assigned, name)
 		}
 	}
 	return assigned, unused
 }
 
-// checkReady requires the whole control plane to be available, because the upgrade stops one of its nodes at a time.
+// checkReady refuses what would stop the upgrade midway.
 func (s meshState) checkReady(ctx context.Context, caller api.Caller) error {
-	nodes := s.nodesOf(controlPlane...)
-	for _, name := range nodes {
-		if !canPush(s.nodes[name]) {
-			return fmt.Errorf("the control plane's node %s is unreachable or suspended; see mesh node show %[1]s", name)
-		}
-	}
-	for _, name := range s.nodesOf(host) {
-		if s.nodes[name].Suspended != "" { // the deploy would be refused
+	modules := slices.DeleteFunc(slices.Clone(upgraded), func(module string) bool { return module == ingress && !s.runsOwn(ingress) })
+	for _, name := range s.nodesOf(modules...) {
+		if s.nodes[name].Suspended != "" {
 			return fmt.Errorf("node %s is suspended; run mesh node resume %[1]s", name)
 		}
 	}
-	nodes = slices.Compact(slices.Sorted(slices.Values(append(nodes, s.hosts...))))
+	for _, module := range []string{catalogue, controller, builder} {
+		if nodes := s.nodesOf(module); len(nodes) > 0 && len(s.reachableNodesOf(module)) == 0 {
+			return fmt.Errorf("no node of the module %s is reachable; see mesh node show %s", module, nodes[0])
+		}
+	}
+	nodes := s.nodesOf(modules...)
 	plan, err := api.DeliveryPlan.Do(ctx, caller, api.PlanIn{Nodes: nodes})
 	if err != nil {
 		return fmt.Errorf("plan the push: %w", err)
 	}
 	for _, node := range plan.Nodes {
-		for _, module := range upgraded {
+		for _, module := range modules {
 			if _, pinned := node.Pins[module]; pinned {
 				return fmt.Errorf("%s is pinned on %s; unpin it with mesh assign %[1]s --node %[2]s --latest", module, node.Node)
 			}

@@ -80,7 +80,7 @@ func (u *Upgrader) checkUpgradable(ctx context.Context) (string, error) {
 	return retry.WhileUnavailable(ctx, func() (string, error) { return "", apiclient.CheckUpgradable(ctx, client) })
 }
 
-// Apply imports the release, builds it and rolls it out. With all, it also deploys the modules that applications use.
+// Apply imports the release, builds it and rolls it out. With all, it also deploys the other modules, such as postgres.
 func (u *Upgrader) Apply(ctx context.Context, all bool) error {
 	if err := u.CheckCLIIsInstalled(); err != nil {
 		return err
@@ -100,7 +100,7 @@ func (u *Upgrader) Apply(ctx context.Context, all bool) error {
 		return cmd.Run()
 	}
 	err = rollout.Upgrade{
-		Controller: client, RunCLI: run, ImportPackaged: u.importPackagedBuilds, Node: u.in.Node, GoImage: goImage, All: all, Out: u.in.Out,
+		Controller: client, RunCLI: run, ImportPackaged: u.importPackagedBuilds, GoImage: goImage, All: all, Out: u.in.Out,
 	}.Run(ctx)
 	if err != nil {
 		return err
