@@ -95,12 +95,12 @@ test-e2e: deps-test ## Run the part of `make test` that installs a mesh
 	@TIER=e2e scripts/test
 
 .PHONY: test-api
-test-api: ## Check the commands, routes, migrations and example plugin of earlier releases
+test-api: ## Check the migrations and module.json files of each release, and the commands and example plugin of 0.6
 	@$(call stages,api)
 
 .PHONY: test-compat
-test-compat: ## Run test-api's checks, and upgrade a mesh of each release
-	@$(call stages,api version1 version2 version3 version4 version5)
+test-compat: ## Run test-api's checks, and upgrade a mesh of the previous release
+	@$(call stages,api previous)
 
 .PHONY: test-ha
 test-ha: ## Power off each machine of a replicated control plane during builds and deploys, and a database's leader (ONLY=Database)

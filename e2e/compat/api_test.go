@@ -3,18 +3,21 @@
 package compat
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/test/released"
 	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -28,74 +31,58 @@ func TestReleasedPluginCompiles(t *testing.T) {
 	mustRun(t, plugin, "go", "test", "-vet=off", "-exec=true", "./...") // compiles the tests too, and runs none
 }
 
-// assertNothingRemoved checks that the items that list finds in each release are also in this checkout.
-func assertNothingRemoved(t *testing.T, list func(t *testing.T, dir string) []string) {
-	t.Helper()
-	current := slices.Sorted(slices.Values(list(t, repositoryRoot(t))))
-	forEachRelease(t, func(t *testing.T, _, dir string) {
-		released := slices.Compact(slices.Sorted(slices.Values(list(t, dir))))
-		if len(released) == 0 {
-			t.Fatalf("found nothing to compare in %s", dir)
-		}
-		t.Logf("comparing %d items", len(released))
-		for _, item := range released {
-			if _, found := slices.BinarySearch(current, item); !found {
-				t.Errorf("removed or changed: %s", item)
+// Each line of methods.txt starts with a method's route.
+func TestReleasedControllersAreUpgradableFromVersion6(t *testing.T) {
+	for _, release := range released.All {
+		t.Run(release.Name, func(t *testing.T) {
+			want := apiclient.ErrTooOldToUpgrade
+			if release.Format >= 6 {
+				want = nil
 			}
-		}
-	})
+			methods := methodList(strings.Fields(readFile(t, testenv.ReleasedCheckout(t, release.Commit), "reconcile/methods.txt")))
+			if err := apiclient.CheckUpgradable(t.Context(), methods); !errors.Is(err, want) {
+				t.Errorf("error = %v, want %v", err, want)
+			}
+		})
+	}
 }
 
-// Each line of methods.txt is a method's route and the permission that it requires. The controller checks its
-// methods against that file.
-func TestReleasedAPIMethodsRemain(t *testing.T) {
-	assertNothingRemoved(t, func(t *testing.T, dir string) []string {
-		return strings.Split(strings.TrimSpace(readFile(t, dir, "reconcile/methods.txt")), "\n")
-	})
-}
+// methodList is a controller that has these routes, and accepts no input.
+type methodList []string
 
-var (
-	routePattern = regexp.MustCompile(`^(GET|HEAD|POST|PUT|PATCH|DELETE) /\S*$`)
-	wildcard     = regexp.MustCompile(`\{\w+`)
-)
-
-// The test finds the routes outside the API by their http.ServeMux patterns, such as "GET /healthz". Several servers
-// have the same patterns, so it tells them apart by the public package that contains the code. A path that a handler
-// compares itself is not covered.
-func TestReleasedHTTPRoutesRemain(t *testing.T) {
-	assertNothingRemoved(t, func(t *testing.T, dir string) (routes []string) {
-		for p, values := range loadSource(t, dir).constants {
-			path := strings.Replace(p.Path(), "/internal/programs/netboot/", "/cmd/mesh-netboot/internal/", 1) // as in the releases
-			owner, _, _ := strings.Cut(path, "/internal/")
-			for _, value := range values {
-				if routePattern.MatchString(value) {
-					routes = append(routes, wildcard.ReplaceAllString(value, "{name")+" in "+owner)
-				}
-			}
-		}
-		return routes
-	})
+func (m methodList) Post(_ context.Context, path string, _ []byte) ([]byte, error) {
+	if slices.ContainsFunc(m, func(route string) bool { return strings.HasSuffix(path, "/"+route) }) {
+		return nil, &api.Error{Code: api.CodeInvalidInput}
+	}
+	return nil, &api.Error{Code: api.CodeNotFound}
 }
 
 // Released migrations must not change, even in a comment: the controller rejects an applied migration whose
 // checksum differs. They can move with their package.
 func TestReleasedMigrationsAreUnchanged(t *testing.T) {
-	assertNothingRemoved(t, func(t *testing.T, dir string) (migrations []string) {
-		for _, file := range listFiles(t, dir, "*/migrations/*.sql") {
-			migrations = append(migrations, fmt.Sprintf("%s with SHA-256 %x", filepath.Base(file), sha256.Sum256([]byte(readFile(t, dir, file)))))
+	current := listMigrations(t, repositoryRoot(t))
+	forEachRelease(t, func(t *testing.T, dir string) {
+		for _, migration := range listMigrations(t, dir) {
+			if !slices.Contains(current, migration) {
+				t.Errorf("removed or changed: %s", migration)
+			}
 		}
-		return migrations
 	})
 }
 
+func listMigrations(t *testing.T, dir string) (migrations []string) {
+	t.Helper()
+	for _, file := range listFiles(t, dir, "*/migrations/*.sql") {
+		migrations = append(migrations, fmt.Sprintf("%s with SHA-256 %x", filepath.Base(file), sha256.Sum256([]byte(readFile(t, dir, file)))))
+	}
+	return migrations
+}
+
 func TestReleasedModulesStillParse(t *testing.T) {
-	forEachRelease(t, func(t *testing.T, commit, dir string) {
+	forEachRelease(t, func(t *testing.T, dir string) {
 		for _, file := range listFiles(t, dir, "*/module.json") {
-			module, err := schema.ParseModule(file, []byte(readFile(t, dir, file)))
+			_, err := schema.ParseModule(file, []byte(readFile(t, dir, file)))
 			must(t, err)
-			if commit == testenv.Version1 { // NewFields compares with the first release
-				assertEqual(t, "new fields in "+file, strings.Join(module.NewFields(), ", "), "")
-			}
 		}
 	})
 }

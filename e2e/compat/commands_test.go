@@ -4,7 +4,6 @@ package compat
 
 import (
 	"maps"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -15,31 +14,30 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-// The test reads a release's commands from its reference pages, and runs this checkout's programs with --help. The
+// removedFlags lists the flags of release 0.6 whose removal the changelog describes, by command.
+var removedFlags = map[string][]string{"mesh-builder": {"trust"}}
+
+// The test reads the commands from the reference pages of release 0.6, and runs this checkout's programs with --help. The
 // current pages would not do, because they omit deprecated commands and flags, which still work.
 func TestReleasedCommandsAndFlagsRemain(t *testing.T) {
 	t.Setenv("MESH_CONTEXT", filepath.Join(t.TempDir(), "missing")) // mesh would ask a controller about an unknown command
 	help := helpTexts{}
-	forEachRelease(t, func(t *testing.T, commit, dir string) {
-		commands := releasedCommands(t, commit, dir)
-		t.Logf("comparing %d commands", len(commands))
-		programs, err := os.ReadDir(filepath.Join(dir, "cmd"))
-		must(t, err)
-		for _, program := range programs {
-			if _, found := commands[program.Name()]; !found && program.Name() != "internal" { // which holds packages
-				t.Errorf("no reference page describes %s: add it to testdata/commands-%s.txt", program.Name(), commit)
-			}
+	commands := releasedCommands(t, testenv.ReleasedCheckout(t, testenv.Version6))
+	if len(commands["mesh deploy"]) == 0 {
+		t.Fatalf("found %d commands, and no flag of mesh deploy", len(commands))
+	}
+	for _, command := range slices.Sorted(maps.Keys(commands)) {
+		// For an unknown subcommand, cobra prints the help of its parent.
+		words := strings.Fields(command)
+		if len(words) > 1 && help.of(t, command) == help.of(t, strings.Join(words[:len(words)-1], " ")) {
+			t.Errorf("%s was removed", command)
+			continue
 		}
-		for _, command := range slices.Sorted(maps.Keys(commands)) {
-			// For an unknown subcommand, cobra prints the help of its parent.
-			words := strings.Fields(command)
-			if len(words) > 1 && help.of(t, command) == help.of(t, strings.Join(words[:len(words)-1], " ")) {
-				t.Errorf("%s was removed", command)
-				continue
-			}
-			assertFlagsRemain(t, command, commands[command], help.of(t, command))
+		for _, flag := range removedFlags[command] {
+			delete(commands[command], flag)
 		}
-	})
+		assertFlagsRemain(t, command, commands[command], help.of(t, command))
+	}
 }
 
 func assertFlagsRemain(t *testing.T, command string, released map[string]flagSyntax, help string) {
@@ -94,9 +92,9 @@ var (
 )
 
 // releasedCommands returns the flags of each command of a release, by names such as "mesh node ls".
-func releasedCommands(t *testing.T, commit, dir string) map[string]map[string]flagSyntax {
+func releasedCommands(t *testing.T, dir string) map[string]map[string]flagSyntax {
 	t.Helper()
-	text := readFile(t, "testdata", "commands-"+commit+".txt")
+	var text string
 	for _, page := range listFiles(t, dir, "docs/reference/*.md") {
 		if content := readFile(t, dir, page); programHeading.MatchString(content) {
 			text += content

@@ -5,7 +5,6 @@ package compat
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"golang.org/x/tools/txtar"
@@ -129,13 +128,11 @@ func (in *installation) readContainerFiles(module string, paths ...string) strin
 	return in.runMesh(append([]string{"exec", module, "--", "cat"}, paths...)...)
 }
 
-// containerIDsAndStartTimes returns the IDs and start times of the modules' running containers.
-func (in *installation) containerIDsAndStartTimes(modules ...string) string {
-	in.t.Helper()
-	var lines []string
-	for _, module := range modules {
-		lines = append(lines, in.runShell(`docker inspect --format '{{.Name}} {{.Id}} {{.State.StartedAt}}' `+
-			`$(docker ps --quiet --filter label=mesh.node=`+node+` --filter label=mesh.module=`+module+`)`))
+// logStatusIfFailed logs the state of the mesh and of a module before the test uninstalls it.
+func (in *installation) logStatusIfFailed(module string) {
+	if in.t.Failed() {
+		in.t.Log(in.runShell(`for command in status doctor "why ` + module + `" "node show ` + node + `" "backup status"; do
+  mesh --timeout 30s $command 2>&1 || true
+done`))
 	}
-	return strings.Join(lines, "\n")
 }

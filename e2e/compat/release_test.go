@@ -10,10 +10,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/test/released"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Run(m) }
+
+var installerPrograms = []string{"mesh", "mesh-genesis", "mesh-host", "mesh-registry"}
 
 // checkout is a source directory of Mesh with its programs in bin/.
 type checkout string
@@ -23,21 +26,21 @@ func (c checkout) program(name string) string { return filepath.Join(string(c), 
 // releasedCheckout returns a checkout of a release, built once and stored in the user's cache directory.
 func releasedCheckout(t *testing.T, commit string) checkout {
 	t.Helper()
-	return checkout(testenv.ReleasedCheckout(t, commit, "mesh", "mesh-genesis", "mesh-host", "mesh-registry"))
+	return checkout(testenv.ReleasedCheckout(t, commit, installerPrograms...))
 }
 
 // forEachRelease runs a subtest with the source directory of each release. It compiles nothing.
-func forEachRelease(t *testing.T, test func(t *testing.T, commit, dir string)) {
+func forEachRelease(t *testing.T, test func(t *testing.T, dir string)) {
 	t.Helper()
-	for _, commit := range testenv.Releases {
-		t.Run(commit, func(t *testing.T) { test(t, commit, testenv.ReleasedCheckout(t, commit)) })
+	for _, release := range released.All {
+		t.Run(release.Name, func(t *testing.T) { test(t, testenv.ReleasedCheckout(t, release.Commit)) })
 	}
 }
 
 // buildCurrentCheckout runs `make build` in the source tree under test and returns that tree.
 func buildCurrentCheckout(t *testing.T) checkout {
 	t.Helper()
-	mustRun(t, repositoryRoot(t), "make", "build")
+	mustRun(t, repositoryRoot(t), "make", "build", "PROGRAMS="+strings.Join(installerPrograms, " "))
 	return checkout(repositoryRoot(t))
 }
 

@@ -3,8 +3,6 @@
 package compat
 
 import (
-	"crypto/sha256"
-	"fmt"
 	"path/filepath"
 )
 
@@ -54,46 +52,4 @@ func (s shop) runInContainer(script string) string {
 func (s shop) query(sql string) string {
 	s.t.Helper()
 	return s.runSQL(s.runInContainer(`echo "$DATABASE_URL"`), sql)
-}
-
-// writeData adds rows and files, and changes the earlier ones. Their contents depend only on the seed.
-func (s shop) writeData(seed int) {
-	s.t.Helper()
-	s.query(fmt.Sprintf(`CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY, item text);
-DELETE FROM orders WHERE id %% 7 = 0;
-INSERT INTO orders (item) SELECT md5('%d:' || n) FROM generate_series(1, 10000) n`, seed))
-	s.runInContainer(fmt.Sprintf(`seed=%d
-mkdir -p /data/private
-seq $seed 200000 >/data/private/numbers
-echo $seed >/data/file-$seed
-ln -sf file-$seed /data/latest
-chown -R 1234:1234 /data/private
-chmod 710 /data/private`, seed))
-}
-
-// shopState is everything about the shop that an upgrade must preserve.
-type shopState struct{ volume, database, secrets, certificates string }
-
-func (s shop) state() shopState {
-	s.t.Helper()
-	state := shopState{
-		volume: s.runInContainer(`find /data -type f | sort | xargs sha256sum; find /data | sort | xargs stat -c '%N %u:%g %a'`),
-		database: s.query(`SELECT count(*), md5(string_agg(id || item, '' ORDER BY id)), (SELECT last_value FROM orders_id_seq)
-FROM orders`),
-		secrets: s.runInContainer(`echo "${COOKIE_KEY:?} ${API_KEY:?}"`),
-	}
-	for _, host := range []string{issuedHost, suppliedHost} {
-		_, certificate := s.get(host)
-		state.certificates += fmt.Sprintf("%s %x\n", host, sha256.Sum256(certificate.Raw))
-	}
-	return state
-}
-
-func (s shop) assertState(when string, want shopState) {
-	s.t.Helper()
-	got := s.state()
-	assertEqual(s.t, "checksums of the volume "+when, got.volume, want.volume)
-	assertEqual(s.t, "checksum of the database "+when, got.database, want.database)
-	assertEqual(s.t, "shared secrets "+when, got.secrets, want.secrets)
-	assertEqual(s.t, "certificates "+when, got.certificates, want.certificates)
 }

@@ -36,13 +36,6 @@ func (s stack) writeFile(name, content string) {
 	must(s.t, os.WriteFile(filepath.Join(s.project, name), []byte(content), 0o644))
 }
 
-// commitSource turns the directory into a git checkout without a remote.
-func (s stack) commitSource() {
-	mustRun(s.t, s.project, "git", "init", "--quiet", "--initial-branch=main")
-	mustRun(s.t, s.project, "git", "add", "compose.yaml", "html")
-	mustRun(s.t, s.project, "git", "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "--quiet", "--message=Add the site")
-}
-
 func (s stack) runMeshInProject(args ...string) {
 	s.t.Helper()
 	s.t.Log(mustRun(s.t, s.project, s.tools.program("mesh"), append([]string{"--yes"}, args...)...))
@@ -98,18 +91,4 @@ func (s stack) writeData(value string) {
 	s.redis("SET", "value", value)
 	s.mysql("CREATE OR REPLACE TABLE t AS SELECT '" + value + "' AS value")
 	s.runInContainer(fmt.Sprintf("cd /data; for file in app.db uploads/index.txt uploads/%[1]s; do echo %[1]s >>$file; done", value))
-}
-
-// assertData checks the config, and that the data is as after a single call of writeData.
-func (s stack) assertData(when, value string) {
-	s.t.Helper()
-	of := " of " + s.name + " " + when
-	assertEqual(s.t, "config"+of, s.runInContainer(`echo "$API_KEY $GREETING"`), "from-dotenv hello")
-	assertEqual(s.t, "Redis"+of, s.redis("GET", "value"), value)
-	assertEqual(s.t, "MySQL"+of, s.mysql("SELECT value FROM t"), value)
-	files := s.runInContainer(`cd /data; for file in $(find * -type f | sort); do echo $file: $(tr '\0' ' ' <$file); done`)
-	assertEqual(s.t, "files"+of, files, fmt.Sprintf(`app.db: SQLite format 3 local rows%[1]s
-unchanged.txt: synced, and never written on the node
-uploads/index.txt: synced, and then written on the node %[1]s
-uploads/%[1]s: %[1]s`, value))
 }

@@ -3,135 +3,226 @@
 package compat
 
 import (
-	"encoding/json"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
-	"path/filepath"
-	"regexp"
+	"io"
+	"net"
+	"net/http"
+	"os"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"golang.org/x/tools/txtar"
+
+	"github.com/mesh-control/mesh/internal/lab"
+	"github.com/mesh-control/mesh/internal/lab/labtest"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/schema"
 )
 
-// applications are the modules that an upgrade must not restart.
-var applications = []string{"notes", "pinned", "placed", "postgres"}
+// nodeTimeout allows a node to be noticed as silent, or to reconnect and upgrade.
+const nodeTimeout = 5 * time.Minute
 
-func TestUpgradeAndRestoreKeepReleasedStateVersion1(t *testing.T) {
-	in := installRelease(t, testenv.Version1, "released")
-	in.deploySampleApplications()
-	ledger := in.createPerNodeDatabase()
-	containers, state, secrets := in.containerIDsAndStartTimes(applications...), in.runMesh("export"), in.applicationSecrets()
-	key, backup := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "backup")
-	in.runShell(fmt.Sprintf("mesh backup key >'%s'; mesh backup -o '%s'", key, backup))
+func TestPreviousReleaseUpgradesUnderRequests(t *testing.T) {
+	f := installPreviousRelease(t)
+	f.deployWeb()
+	containers := f.webContainers()
+	old := f.status()
+	must(t, f.m3.Cut(t.Context()))
+	f.useCheckout(buildCurrentCheckout(t))
+	f.await("m3 is silent", func(now meshStatus) bool { return now.node("m3").State == api.NodeSilent })
 
-	in.tools = buildCurrentCheckout(t)
-	in.runDocumentedUpgrade()
-	assertEqual(t, "containers after the upgrade", in.containerIDsAndStartTimes(applications...), containers)
-	assertEqual(t, "state after the upgrade", keepOnlyApplicationAssignments(t, in.runMesh("export")), keepOnlyApplicationAssignments(t, state))
-	assertEqual(t, "secrets after the upgrade", in.applicationSecrets(), secrets)
+	f.underRequests(f.upgrade, f.m1, f.m2)
+	upgraded := f.status()
+	for _, module := range []string{"catalogue", "controller", "builder"} {
+		upgraded.assertReplaced(t, old, module, "m1")
+	}
+	for _, node := range []string{"m1", "m2"} {
+		assertEqual(t, "host on "+node, upgraded.node(node).Host, upgraded.module("host").BuiltFrom)
+		upgraded.assertReplaced(t, old, "ingress", node)
+	}
 
-	in.commitFixture("current")
-	in.deploy("notes")
-	assertEqual(t, "file written by a BuildKit step", in.readContainerFiles("notes", "/version"), "buildkit")
-	assertEqual(t, "file in the image's volume", in.readContainerFiles("notes", "/data/note"), "stored")
-	assertEqual(t, "secret in the environment", in.runMesh("exec", "notes", "--", "sh", "-c", "echo $LICENCE"), "given-value")
-	url := in.runMesh("exec", "notes", "--", "sh", "-c", "echo $DATABASE_URL")
-	assertEqual(t, "rows after the upgrade", in.runSQL(url, "SELECT sum(n) FROM numbers"), "5050")
-	assertEqual(t, "pinned version", in.readContainerFiles("pinned", "/www/version"), "one")
-	in.checkReplicaJoinsPerNodeDatabase(ledger)
-	in.checkDoctorTightensUpgradedMesh()
-
-	in.runGenesis("uninstall", "--yes")
-	in.runGenesis("restore", "--engine", in.engine, "--file", backup, "--key-file", key)
-	assertEqual(t, "state after the restore", keepOnlyApplicationAssignments(t, in.runMesh("export")), keepOnlyApplicationAssignments(t, state))
-	in.shareGoCache()
-	// The restore returned the control plane to the previous Mesh release. Return the application modules to
-	// their pre-upgrade commit too.
-	mustRun(t, in.apps, "git", "reset", "--quiet", "--hard", "HEAD~")
-	in.serveAppsRepository()
-	in.runMesh("repo", "refresh")
-	// Backups written by the previous Mesh release omit application images, so the version that this module
-	// is pinned to was not restored. Unpin the module.
-	in.runMesh("assign", "pinned", "--node", node, "--latest")
-	in.deploy(append([]string{"ledger"}, applications...)...)
-	assertEqual(t, "secrets after the restore", in.applicationSecrets(), secrets)
+	must(t, f.m3.Heal(t.Context()))
+	f.await("m3 has upgraded its host", func(now meshStatus) bool {
+		m3 := now.node("m3")
+		return m3.Host == now.module("host").BuiltFrom && m3.Applied == m3.Pushed
+	})
+	f.underRequests(f.upgrade, f.m1, f.m2, f.m3)
+	f.status().assertReplaced(t, old, "ingress", "m3")
+	assertEqual(t, "containers after the upgrade", f.webContainers(), containers)
 }
 
-// deploySampleApplications deploys modules with secrets, a database with rows, a volume, a pin and a placement.
-func (in *installation) deploySampleApplications() {
-	in.runMesh("build", "--behind")
-	in.assignNotesModule()
-	in.runMesh("place", "placed", "--replicas", "1", "--set", "greeting=hi")
-	var status api.Status
-	must(in.t, json.Unmarshal([]byte(in.runMesh("status", "-o", "json")), &status))
-	for _, module := range status.Modules {
-		if module.Module == "pinned" {
-			in.runMesh("assign", "pinned", "--node", node, "--at", module.Digest)
+// fleet is a mesh of three lab machines. Its hosts are the installed programs, as after a package's installation.
+type fleet struct {
+	t          *testing.T
+	m1, m2, m3 *lab.Machine
+	git        *lab.Machine
+	prelude    string // precedes each script
+}
+
+func installPreviousRelease(t *testing.T) *fleet {
+	labtest.SkipIfUnavailable(t)
+	l, err := lab.Up(t.Context(), lab.Config{
+		Name: fmt.Sprintf("compat-%d", os.Getpid()), Machines: 3, Owned: true, Out: t.Output(),
+		Checkout: testenv.ReleasedCheckout(t, testenv.Version6), Shared: []string{repositoryRoot(t)},
+	})
+	must(t, err)
+	t.Cleanup(func() { must(t, l.Down(context.Background())) })
+	must(t, l.InstallMesh(t.Context()))
+	machine := func(name string) *lab.Machine {
+		m, err := l.Machine(name)
+		must(t, err)
+		return m
+	}
+	f := &fleet{t: t, m1: machine("m1"), m2: machine("m2"), m3: machine("m3"), git: machine("git")}
+	t.Cleanup(f.logStatusIfFailed)
+	// The builder gets this machine's Go caches, which saves minutes.
+	f.run(f.m1, `share() { docker volume create --opt type=none --opt o=bind --opt "device=$2" "mesh-m1-go-$1"; }
+share build "$1"; share mod "$2"`, strings.Fields(mustRun(t, ".", "go", "env", "GOCACHE", "GOMODCACHE"))...)
+	return f
+}
+
+func (f *fleet) run(m *lab.Machine, script string, args ...string) string {
+	f.t.Helper()
+	var stderr strings.Builder
+	cmd := m.Command(f.t.Context(), "sh", append([]string{"-ec", f.prelude + script, "sh"}, args...)...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		f.t.Fatalf("on %s: %s: %v\n%s%s", m.Name, script, err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func (f *fleet) logStatusIfFailed() {
+	if !f.t.Failed() {
+		return
+	}
+	const script = `for command in status doctor "node show m1" "node show m3"; do mesh --timeout 30s $command; done`
+	out, _ := f.m1.Command(context.Background(), "sh", "-c", f.prelude+script).CombinedOutput()
+	f.t.Logf("%s", out)
+}
+
+// useCheckout runs the later scripts in a checkout, with its programs.
+func (f *fleet) useCheckout(c checkout) {
+	f.prelude = fmt.Sprintf(`cd '%s'; PATH="$PWD/bin:$PATH"; DIR=/srv/mesh; `, c)
+}
+
+// upgrade runs the guide's command for a checkout.
+func (f *fleet) upgrade() {
+	command, err := testenv.CodeBlockFrom("../../docs/operations/upgrade.md", "bin/mesh-genesis upgrade")
+	must(f.t, err)
+	f.t.Log(f.run(f.m1, "exec 2>&1\n"+command))
+}
+
+// deployWeb gives each node an ingress and the application of testdata/web.txtar.
+func (f *fleet) deployWeb() {
+	archive, err := txtar.ParseFile("testdata/web.txtar")
+	must(f.t, err)
+	files, err := txtar.FS(archive)
+	must(f.t, err)
+	must(f.t, os.CopyFS(f.git.Path("/srv/web"), files))
+	url := "http://" + f.git.Address + "/web.git"
+	f.run(f.git, `cd /srv/web; git init -q --initial-branch=main; git add -A; git commit -qm 'Add the page'; git push -q "$1" main`, url)
+	f.run(f.m1, `mesh repo add "$1"; mesh repo refresh
+for module in ingress web; do mesh assign $module --node m1 --node m2 --node m3; mesh deploy $module --soak 0 --yes; done`, url)
+}
+
+// webContainers returns the IDs and start times of the application's containers.
+func (f *fleet) webContainers() (lines string) {
+	for _, m := range []*lab.Machine{f.m1, f.m2, f.m3} {
+		lines += f.run(m, `docker inspect --format '{{.Id}} {{.State.StartedAt}}' $(docker ps --quiet --filter label=mesh.module=web)`) + "\n"
+	}
+	return lines
+}
+
+// underRequests calls action while clients use the machines' ingresses, with new and with kept connections. No request may fail.
+func (f *fleet) underRequests(action func(), machines ...*lab.Machine) {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(f.run(f.m1, "mesh cert ca")))
+	ctx, stop := context.WithCancel(f.t.Context())
+	var clients sync.WaitGroup
+	var sent, failed atomic.Int64
+	defer func() {
+		stop()
+		clients.Wait()
+		f.t.Logf("%d of %d requests failed", failed.Load(), sent.Load())
+	}()
+	for _, m := range machines {
+		for _, keepAlive := range []bool{false, true} {
+			client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{
+				DisableKeepAlives: !keepAlive,
+				TLSClientConfig:   &tls.Config{RootCAs: roots},
+				DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+					return new(net.Dialer).DialContext(ctx, network, m.Address+":443")
+				},
+			}}
+			clients.Go(func() {
+				defer client.CloseIdleConnections()
+				for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) { // sets the request rate
+					sent.Add(1)
+					if err := getPage(client); err != nil && failed.Add(1) <= 5 {
+						f.t.Errorf("%s, request to %s: %v", time.Now().Format(time.StampMilli), m.Name, err)
+					}
+				}
+			})
 		}
 	}
-	in.writeAppFile("pinned/www/version", "two")
-	in.commitAndPushApps()
-	in.deploy("pinned")
+	action()
+}
 
-	in.runMesh("exec", "notes", "--", "sh", "-c", "echo stored >/data/note")
-	c := in.databaseCredential()
-	connection := fmt.Sprintf("host=%s port=%d user=%s password=%s dbname=%s", c.Host, c.Port, c.User, c.Password, c.Database)
-	testenv.Eventually(in.t, testenv.Timeout, "the database accepts the login", func() bool {
-		return in.runShell(fmt.Sprintf("psql -Atc 'SELECT 1' '%s' || true", connection)) == "1"
+func getPage(client *http.Client) error {
+	response, err := client.Get("https://web.example.org/page")
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	page, err := io.ReadAll(response.Body)
+	if err != nil {
+		return err
+	}
+	if string(page) != "hello\n" {
+		return fmt.Errorf("response = %s %q, want the page", response.Status, page)
+	}
+	return nil
+}
+
+type meshStatus struct{ api.Status }
+
+func (f *fleet) status() (status meshStatus) {
+	f.t.Helper()
+	must(f.t, testenv.DecodeJSON(f.run(f.m1, "mesh status -o json"), &status.Status))
+	return status
+}
+
+func (f *fleet) await(what string, holds func(meshStatus) bool) {
+	f.t.Helper()
+	testenv.Eventually(f.t, nodeTimeout, what, func() bool {
+		time.Sleep(2 * time.Second) // each poll starts a program
+		return holds(f.status())
 	})
-	in.runSQL(connection, "CREATE TABLE numbers AS SELECT generate_series(1, 100) n")
 }
 
-func (in *installation) assignNotesModule() {
-	in.runMesh("assign", "notes", "--node", node)
-	in.runShell("printf given-value | mesh secret give notes licence --node " + node)
+func (s meshStatus) node(name string) api.Node {
+	return s.Nodes[slices.IndexFunc(s.Nodes, func(n api.Node) bool { return n.Name == name })]
 }
 
-func (in *installation) databaseCredential() schema.Credential {
-	var c schema.Credential
-	must(in.t, json.Unmarshal([]byte(in.readContainerFiles("notes", "/secrets/postgresql.json")), &c))
-	return c
+func (s meshStatus) module(name string) api.ModuleStatus {
+	return s.Modules[slices.IndexFunc(s.Modules, func(m api.ModuleStatus) bool { return m.Module == name })]
 }
 
-// applicationSecrets returns the secret values in the container of the "notes" module.
-func (in *installation) applicationSecrets() string {
-	return in.readContainerFiles("notes", "/secrets/licence", "/secrets/key") + in.databaseCredential().Password
-}
-
-func (in *installation) runSQL(connection, sql string) string {
-	in.t.Helper()
-	return mustRun(in.t, in.apps, "psql", "-Atc", sql, connection)
-}
-
-// runDocumentedUpgrade runs the upgrade guide's commands for a checkout. It skips "git pull", because the
-// checkout is already at the new version.
-func (in *installation) runDocumentedUpgrade() {
-	commands, err := testenv.CodeBlockFrom("../../docs/operations/upgrade.md", "make build")
-	must(in.t, err)
-	in.t.Log(in.runShell(commands))
-}
-
-// keepOnlyApplicationAssignments returns an exported mesh.json without the assignments of Mesh's own modules, which an
-// upgrade is expected to change.
-func keepOnlyApplicationAssignments(t *testing.T, export string) string {
+// assertReplaced checks that a node runs the newest build of a module, and that this differs from an earlier one.
+func (s meshStatus) assertReplaced(t *testing.T, before meshStatus, module, node string) {
 	t.Helper()
-	state, err := schema.ParseMesh("mesh.json", []byte(export))
-	must(t, err)
-	state.Assignments = slices.DeleteFunc(state.Assignments, func(a schema.MeshAssignment) bool {
-		return !slices.Contains(applications, a.Module)
-	})
-	state.Repositories = slices.DeleteFunc(state.Repositories, func(r schema.MeshRepository) bool {
-		return strings.HasSuffix(r.URL, "/mesh.git") // only earlier releases export Mesh's own source
-	})
-	// Earlier releases export only these fields, and omit some lists while they are empty.
-	text, err := schema.Mesh{
-		Repositories: state.Repositories, Nodes: state.Nodes, Assignments: state.Assignments, Placements: state.Placements, Suspended: state.Suspended,
-		Environments: state.Environments, Pools: state.Pools, Quotas: state.Quotas, Shares: state.Shares, SharedHosts: state.SharedHosts,
-		DefaultDomain: state.DefaultDomain, Domains: state.Domains, Stopped: state.Stopped, Counts: state.Counts, ACME: state.ACME,
-	}.Text()
-	must(t, err)
-	return regexp.MustCompile(`,\n  "[a-z-]+": \[\]`).ReplaceAllString(string(text), "")
+	modules := s.node(node).Modules
+	got := modules[slices.IndexFunc(modules, func(m api.NodeModule) bool { return m.Module == module })].Running
+	if want, old := s.module(module).Digest, before.module(module).Digest; got != want || got == old {
+		t.Errorf("%s on %s = %s, want %s, and not the old %s", module, node, got, want, old)
+	}
 }

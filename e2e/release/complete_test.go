@@ -12,13 +12,14 @@ func TestAirGappedMeshUpgradesFromCompletePackageWithoutCompiling(t *testing.T) 
 	m := labMachine(t, "m5")
 	m.removeDevelopmentTools()
 	m.shareGoCache()
-	m.installPreviousRelease()
+	m.installVersion6()
 	m.shell(`mesh-genesis install --dir /srv/mesh --address "$1" --offline; mesh deploy ingress --yes`, m.Address)
 	m.deployApplication()
 	modules := []string{"hello", "controller", "catalogue", "builder", "registry", "postgres"}
 	before := m.containerIDs(modules...)
 
 	const upgrade = "mesh-genesis upgrade --dir /srv/mesh --apply --all --release-url " + releaseURL + "/absent"
+	m.shell("dpkg --remove mesh-genesis-complete")
 	m.runDocumented(installPage, downloadCommand)
 	m.mustFail(upgrade, "mesh-genesis-complete")
 	m.shell(`curl -fsS "$1/install.sh" | sh -s -- --complete "$1"`, releaseURL)

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"sync"
 	"testing"
 
@@ -32,14 +31,21 @@ func releasedPackages(t testing.TB, commit string) string {
 	return release
 }
 
-// installPreviousRelease installs the packages of [testenv.Version3].
-func (m machine) installPreviousRelease() {
+// installVersion3 installs the packages of [testenv.Version3], which have the earlier servers.
+func (m machine) installVersion3() {
 	m.t.Helper()
 	release := os.Getenv(previousVariable)
 	if release == "" {
 		release = releasedPackages(m.t, testenv.Version3)
 	}
 	m.installReleased(release, "mesh", "mesh-genesis")
+}
+
+// installVersion6 installs the packages of the oldest release that this one upgrades.
+func (m machine) installVersion6() {
+	m.t.Helper()
+	m.shell("rm -f /srv/mesh*.deb")
+	m.installReleased(releasedPackages(m.t, testenv.Version6), "mesh", "mesh-genesis", "mesh-genesis-complete")
 }
 
 // installReleased installs packages from a release's directory, and leaves them in /srv.
@@ -51,11 +57,11 @@ func (m machine) installReleased(release string, packages ...string) {
 	m.shell("dpkg --install /srv/mesh*.deb")
 }
 
-func TestUpgradeFromThePackagesOfVersion5(t *testing.T) {
+func TestUpgradeFromThePackagesOfVersion6(t *testing.T) {
 	t.Parallel()
 	m := labMachine(t, "m6")
 	m.removeDevelopmentTools()
-	m.installReleased(releasedPackages(t, testenv.Version5), "mesh", "mesh-genesis", "mesh-genesis-complete")
+	m.installVersion6()
 	m.shell(`mesh-genesis install --dir /srv/mesh --address "$1"; mesh deploy ingress --yes`, m.Address)
 	m.deployApplication()
 	before := m.containerIDs("hello", "controller", "catalogue", "builder")
@@ -70,9 +76,6 @@ func TestUpgradeFromThePackagesOfVersion5(t *testing.T) {
 	m.checkApplicationResponds()
 
 	t.Log(m.shell("mesh-genesis upgrade --dir /srv/mesh --apply --all"))
-	if out := m.shell("mesh deploy hello --keep-build --yes 2>&1"); !strings.Contains(out, "port 8080/tcp of hello/server closes if") {
-		t.Errorf("the first deploy after the upgrade printed:\n%s\nwant it to name the port that now obeys the firewall", out)
-	}
 	t.Log(m.shell("mesh behind --exit-code"))
 	m.releaseNewCommit()
 }

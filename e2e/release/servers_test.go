@@ -64,7 +64,7 @@ func TestUpgradeServersOfThePreviousRelease(t *testing.T) {
 func installPreviousServers(m machine) {
 	t := m.t.(*testing.T)
 	m.shell("rm /usr/local/bin/mesh /usr/local/bin/mesh-*")
-	m.installPreviousRelease()
+	m.installVersion3()
 	m.shareGoCache()
 	m.shell(`mesh-genesis install --dir /srv/mesh --address "$1"`, m.Address)
 	for _, app := range storeApps {
@@ -115,6 +115,10 @@ func (m machine) wantVersions(versions map[string]string) {
 
 func upgradeOnlyMesh(m machine) {
 	m.keepingData(func() {
+		m.runDocumented(installPage, downloadCommand)
+		m.mustFail("mesh-genesis upgrade --dir /srv/mesh --apply --all", "older than release 0.6")
+		m.installVersion6()
+		m.t.Log(m.shell("mesh assign host --node n2 --node n3; mesh-genesis upgrade --dir /srv/mesh --apply --all"))
 		m.runDocumented(installPage, downloadCommand)
 		out := m.shell("mesh-genesis upgrade --dir /srv/mesh --apply --all")
 		// The registry's build only copies an image.

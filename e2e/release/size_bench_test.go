@@ -34,7 +34,7 @@ func BenchmarkSize(b *testing.B) {
 	}
 	current.removeDevelopmentTools()
 	baseline.removeDevelopmentTools()
-	baseline.installPreviousRelease()
+	baseline.installVersion3()
 	report("download", current.mebibytes(downloadScript, releaseURL), baseline.mebibytes(`du -kc /srv/*.deb | awk 'END { print $1 }'`), 0.5)
 
 	baseline.timeInstall()

@@ -19,9 +19,6 @@ const (
 	Version6 = "8e15d09e"
 )
 
-// Releases lists the commits of the releases before 0.6, oldest first.
-var Releases = []string{Version1, Version2, Version3, Version4, Version5}
-
 // ReleasedCheckout returns a checkout of a release's commit with the named programs in bin/. The checkout and
 // the programs are cached in the user's cache directory. The test is skipped if the clone lacks the commit.
 func ReleasedCheckout(t testing.TB, commit string, programs ...string) string {

@@ -62,11 +62,7 @@ var stages = []stage{
 	{name: "air-gapped", minutes: 20, tests: selection{packages: in("./e2e/bare")}},
 	{name: "install", minutes: 19, tests: selection{packages: in("./genesis"), run: testenv.LongTests}},
 	{name: "upgrade", minutes: 130, tests: selection{packages: in("./e2e"), run: testenv.LongTests, flags: []string{"-timeout=3h"}}},
-	{name: "version1", minutes: 18, tests: compatTests("Version1$")},
-	{name: "version2", minutes: 24, tests: compatTests("Version2$")},
-	{name: "version3", minutes: 16, tests: compatTests("Version3$")},
-	{name: "version4", minutes: 18, tests: compatTests("Version4$")},
-	{name: "version5", minutes: 18, tests: compatTests("Version5$")},
+	{name: "previous", minutes: 15, tests: compatTests("^TestPreviousRelease")},
 	{name: "podman", minutes: 4, tests: selection{
 		packages: isIntegration, run: testenv.EachEngineTests, skip: testenv.LongTests + "|" + testenv.EngineSubtests("docker"),
 	}},
