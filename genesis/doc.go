@@ -26,7 +26,8 @@
 // engine moves it into containers. `make run` takes both steps, so that it shows the loop before it compiles BuildKit.
 //
 // [Restorer.Restore] runs the same phases, but loads the keys, the built modules and the database
-// from a backup. From a backup target, it also loads all images and hosted repositories, and then watches the
+// from a backup. It builds the control plane again if that is of another release, so no earlier controller ever runs on
+// this release's tables. From a backup target, it also loads all images and hosted repositories, and then watches the
 // controller recover the modules; see package reconcile/internal/data/appbackup/recovery.
 //
 // This package holds the options and connects the phases. The packages under internal do the work, and

@@ -42,7 +42,7 @@ func (in *installSteps) handOverToController(ctx context.Context) (string, error
 	if err != nil {
 		return "", in.LocalNodeHost().WithProblems(fmt.Errorf("controller at %s is not responding: %w", in.ControllerURL(), err))
 	}
-	err = errors.Join(in.openPortsForOlderController(ctx, client), in.setPrivateRange(ctx, client), in.setDomain(ctx, client), in.SetPublicAddress(ctx, client))
+	err = errors.Join(in.setPrivateRange(ctx, client), in.setDomain(ctx, client), in.SetPublicAddress(ctx, client))
 	return fmt.Sprintf("controller of mesh %s is running at %s", info.Mesh, in.ControllerURL()), err
 }
 

@@ -37,10 +37,10 @@ type ResumeInput struct {
 	// is keyed by module name, then by setting name.
 	Settings map[string]map[string]string
 	Given    []GivenSecret
-	// Node and Host, if set, describe the machine. They are needed if the node had left the control plane.
+	// Node and Host, if set, describe the machine. Node is needed if it had left the control plane.
 	Node *api.NodeAddIn
 	Host schema.Report
-	// Built holds the installer's builds of control-plane modules that the backup lacked. Backup.Held must list them.
+	// Built holds the installer's builds, which replace the backup's. The declaration has those that Backup.Held lists.
 	Built []schema.Result
 	// Recovers also prepares the recovery of the modules from the backup target.
 	Recovers bool
@@ -81,7 +81,7 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	if err := in.selectControlPlaneVersions(ctx, tx); err != nil {
 		return AdoptOutput{}, err
 	}
-	if err := appbackup.PrepareRecovery(ctx, c, tx, in.Backup, in.Recovers); err != nil {
+	if err := appbackup.PrepareRecovery(ctx, c, tx, in.backupWithBuilt(), in.Recovers); err != nil {
 		return AdoptOutput{}, err
 	}
 	if err := in.recordRestoreAndRunHooks(ctx, tx); err != nil {
@@ -97,20 +97,26 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	return out, inventory.InvalidateAll(ctx, c, tx)
 }
 
+// reinstateNode also replaces what the backup says about the node's host, which may be of an earlier release.
 func (in ResumeInput) reinstateNode(ctx context.Context, tx pgx.Tx) error {
-	if in.Node == nil {
+	if in.Node != nil {
+		if err := inventory.ReinstateNode(ctx, tx, *in.Node); err != nil {
+			return err
+		}
+	}
+	if in.Host.Agent.Platform == "" {
 		return nil
 	}
-	if err := inventory.ReinstateNode(ctx, tx, *in.Node); err != nil {
-		return err
-	}
-	return inventory.SetPlatform(ctx, tx, in.Node.Name, in.Host.Agent.Platform, in.Host.Agent.Schema, in.Host.Capabilities)
+	return inventory.SetPlatform(ctx, tx, in.Backup.Node, in.Host.Agent.Platform, in.Host.Agent.Schema, in.Host.Capabilities)
 }
 
 // selectControlPlaneVersions makes the node run only versions of the control plane that the registry has.
 func (in ResumeInput) selectControlPlaneVersions(ctx context.Context, tx pgx.Tx) error {
 	for _, result := range in.Built {
 		if err := builds.Adopt(ctx, tx, adoptedBy, result); err != nil {
+			return err
+		}
+		if err := inventory.ClearLostPin(ctx, tx, in.Backup.Node, result.Module, []string{result.Digest}); err != nil {
 			return err
 		}
 	}
@@ -122,10 +128,20 @@ func (in ResumeInput) selectControlPlaneVersions(ctx context.Context, tx pgx.Tx)
 	return nil
 }
 
+// backupWithBuilt also counts the installer's builds as held, so that a recovery does not send the node their earlier versions.
+func (in ResumeInput) backupWithBuilt() archive.Summary {
+	summary := in.Backup
+	summary.Held = slices.Clone(summary.Held)
+	for _, result := range in.Built {
+		summary.Held = append(summary.Held, archive.Module{Module: result.Module, Digest: result.Digest})
+	}
+	return summary
+}
+
 // restoredDigests returns the manifests whose artifacts are in the registry.
 func (in ResumeInput) restoredDigests() []string {
 	backedUp := make([]string, 0, len(in.Backup.Held)+len(in.Backup.Releases))
-	for _, m := range in.Backup.Held {
+	for _, m := range in.backupWithBuilt().Held {
 		backedUp = append(backedUp, m.Digest)
 	}
 	for _, release := range in.Backup.Releases {

@@ -17,10 +17,11 @@ func restoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore --dir DIR (--from TARGET | --file BACKUP) --key-file KEY",
 		Short: "Restore a mesh from a backup onto a fresh machine",
-		Long: "Restore a mesh from a backup onto a fresh machine.\n\n" +
+		Long: "Restore a mesh from a backup onto a fresh machine. The control plane then runs this release, whichever\n" +
+			"wrote the backup.\n\n" +
 			"With --from, the command also brings back each module of the lost first node, with its deployed\n" +
-			"version and its data, and resumes the backups. It builds nothing and runs no release job. For an S3\n" +
-			"target, pass --s3-credentials-file. See docs/operations/recovery.md.\n\n" +
+			"version and its data, and resumes the backups. It builds no application and runs no release job. For\n" +
+			"an S3 target, pass --s3-credentials-file. See docs/operations/recovery.md.\n\n" +
 			"The key, the whole file, the directory and the ports are checked before anything changes. To resume\n" +
 			"an interrupted restore, run the command again with the same file. The mesh and its first node keep\n" +
 			"their names, even if that node had been removed. Releases that were unfinished at the backup are\n" +

@@ -29,11 +29,12 @@ import (
 // nodeTimeout allows a node to be noticed as silent, or to reconnect and upgrade.
 const nodeTimeout = 5 * time.Minute
 
-func TestPreviousReleaseUpgradesUnderRequests(t *testing.T) {
+func TestPreviousReleaseUpgradesUnderRequestsAndRestores(t *testing.T) {
 	f := installPreviousRelease(t)
 	f.deployWeb()
 	containers := f.webContainers()
 	old := f.status()
+	f.run(f.m1, "mesh backup key >/srv/recovery.key; mesh backup -o /srv/mesh.backup")
 	must(t, f.m3.Cut(t.Context()))
 	f.useCheckout(buildCurrentCheckout(t))
 	f.await("m3 is silent", func(now meshStatus) bool { return now.node("m3").State == api.NodeSilent })
@@ -56,6 +57,16 @@ func TestPreviousReleaseUpgradesUnderRequests(t *testing.T) {
 	f.underRequests(f.upgrade, f.m1, f.m2, f.m3)
 	f.status().assertReplaced(t, old, "ingress", "m3")
 	assertEqual(t, "containers after the upgrade", f.webContainers(), containers)
+
+	f.restore()
+	restored := f.status()
+	for _, module := range []string{"catalogue", "controller", "builder"} {
+		restored.assertReplaced(t, old, module, "m1")
+	}
+	assertEqual(t, "restored controller", restored.Version, restored.module("controller").BuiltFrom)
+	f.run(f.m1, "mesh build --behind; mesh push --behind --yes")
+	f.upgrade()
+	f.underRequests(func() { f.run(f.m1, "mesh behind --exit-code") }, f.m1, f.m2, f.m3)
 }
 
 // fleet is a mesh of three lab machines. Its hosts are the installed programs, as after a package's installation.
@@ -82,10 +93,14 @@ func installPreviousRelease(t *testing.T) *fleet {
 	}
 	f := &fleet{t: t, m1: machine("m1"), m2: machine("m2"), m3: machine("m3"), git: machine("git")}
 	t.Cleanup(f.logStatusIfFailed)
-	// The builder gets this machine's Go caches, which saves minutes.
-	f.run(f.m1, `share() { docker volume create --opt type=none --opt o=bind --opt "device=$2" "mesh-m1-go-$1"; }
-share build "$1"; share mod "$2"`, strings.Fields(mustRun(t, ".", "go", "env", "GOCACHE", "GOMODCACHE"))...)
+	f.shareGoCaches()
 	return f
+}
+
+// shareGoCaches lets the builder use this machine's caches, which saves minutes.
+func (f *fleet) shareGoCaches() {
+	f.run(f.m1, `share() { docker volume create --opt type=none --opt o=bind --opt "device=$2" "mesh-m1-go-$1"; }
+share build "$1"; share mod "$2"`, strings.Fields(mustRun(f.t, ".", "go", "env", "GOCACHE", "GOMODCACHE"))...)
 }
 
 func (f *fleet) run(m *lab.Machine, script string, args ...string) string {
@@ -119,6 +134,13 @@ func (f *fleet) upgrade() {
 	command, err := testenv.CodeBlockFrom("../../docs/operations/upgrade.md", "bin/mesh-genesis upgrade")
 	must(f.t, err)
 	f.t.Log(f.run(f.m1, "exec 2>&1\n"+command))
+}
+
+// restore replaces the first machine's installation from the previous release's backup.
+func (f *fleet) restore() {
+	f.run(f.m1, "mesh-genesis uninstall --dir $DIR --yes")
+	f.shareGoCaches()
+	f.t.Log(f.run(f.m1, "mesh-genesis restore --dir $DIR --file /srv/mesh.backup --key-file /srv/recovery.key --offline 2>&1"))
 }
 
 // deployWeb gives each node an ingress and the application of testdata/web.txtar.

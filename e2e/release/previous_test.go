@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 
@@ -57,7 +58,7 @@ func (m machine) installReleased(release string, packages ...string) {
 	m.shell("dpkg --install /srv/mesh*.deb")
 }
 
-func TestUpgradeFromThePackagesOfVersion6(t *testing.T) {
+func TestUpgradeAndRestoreFromThePackagesOfVersion6(t *testing.T) {
 	t.Parallel()
 	m := labMachine(t, "m6")
 	m.removeDevelopmentTools()
@@ -65,6 +66,7 @@ func TestUpgradeFromThePackagesOfVersion6(t *testing.T) {
 	m.shell(`mesh-genesis install --dir /srv/mesh --address "$1"; mesh deploy ingress --yes`, m.Address)
 	m.deployApplication()
 	before := m.containerIDs("hello", "controller", "catalogue", "builder")
+	m.shell("mesh backup key >/srv/recovery.key; mesh backup --images -o /srv/mesh.backup")
 
 	m.runDocumented(installPage, downloadCommand)
 	m.checkNothingWasCompiled(m.runDocumented(upgradePage, "mesh-genesis upgrade"))
@@ -78,4 +80,11 @@ func TestUpgradeFromThePackagesOfVersion6(t *testing.T) {
 	t.Log(m.shell("mesh-genesis upgrade --dir /srv/mesh --apply --all"))
 	t.Log(m.shell("mesh behind --exit-code"))
 	m.releaseNewCommit()
+
+	m.shell("mesh-genesis uninstall --dir /srv/mesh --yes; docker images --quiet 'mesh-toolchain/*' | xargs -r docker rmi")
+	out := m.shell("mesh-genesis restore --dir /srv/mesh --file /srv/mesh.backup --key-file /srv/recovery.key")
+	m.checkNothingWasCompiled(out)
+	if want := "building controller, catalogue, builder, host from this one"; !strings.Contains(out, want) {
+		t.Errorf("the restore printed:\n%s\nwant %q", out, want)
+	}
 }

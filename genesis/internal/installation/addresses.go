@@ -96,7 +96,6 @@ func (in *Installation) warnOfRestoredPublicAddress(ctx context.Context, client 
 	if !in.Restoring {
 		return
 	}
-	// A backup of an earlier release has neither the method nor a public address.
 	if restored, err := api.NetworkAddress.Do(ctx, client, api.NodeAddressIn{Node: in.Node}); err == nil && restored.Public != "" {
 		fmt.Fprintf(in.Out, "      warning: %s keeps the public address %s. Point it at this machine, or run: mesh node set-address %[1]s --public ADDRESS\n",
 			in.Node, restored.Public)

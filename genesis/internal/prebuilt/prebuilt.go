@@ -53,6 +53,19 @@ func Toolchains(ctx context.Context, carriedDir, repository, tempDir string) (ma
 	})
 }
 
+// SourceTrees returns the hash of each module's source in the repository, as a manifest records it.
+func SourceTrees(ctx context.Context, repository, tempDir string, modules []string) (map[string]string, error) {
+	trees := map[string]string{}
+	return trees, withSource(ctx, repository, tempDir, func(source *clone.Clone) (err error) {
+		for _, name := range modules {
+			if _, trees[name], err = readModule(source, name); err != nil {
+				return fmt.Errorf("read the module %s in Mesh's source: %w", name, err)
+			}
+		}
+		return nil
+	})
+}
+
 // withSource calls use with the head of the repository's branch main.
 func withSource(ctx context.Context, repository, tempDir string, use func(*clone.Clone) error) error {
 	dir, err := os.MkdirTemp(tempDir, "prebuilt-")

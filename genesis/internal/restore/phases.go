@@ -159,11 +159,13 @@ func (r *restorer) collectRestoredControllerInput(ctx context.Context) (reconcil
 	if input.Config, err = r.ControllerConfig(); err != nil {
 		return input, err
 	}
+	node, report, err := r.steps.DescribeNode(ctx)
+	if err != nil {
+		return input, err
+	}
+	input.Host = report
 	if len(r.Services.Missing()) == 0 { // only then can the node have left the control plane
-		input.Node = &api.NodeAddIn{}
-		if *input.Node, input.Host, err = r.steps.DescribeNode(ctx); err != nil {
-			return input, err
-		}
+		input.Node = &node
 	}
 	records, err := r.Servers.Backend().DatabaseRecords(ctx)
 	if err != nil {

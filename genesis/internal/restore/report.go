@@ -16,6 +16,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
+// checkMissingPlugin is the finding for a fork that was restored without its --source.
+const checkMissingPlugin = "plugins.missing"
+
 func (r *restorer) printRemainingSteps(ctx context.Context) {
 	r.printRestoreSummary()
 	r.printOperators(ctx)
@@ -56,6 +59,9 @@ func (r *restorer) printRestoreSummary() {
 				strings.Join(others, ", "), r.backup.Address, r.Address)
 		}
 	}
+	if len(r.built) > 0 {
+		printf("upgrade   the control plane runs this release; after the push, run mesh-genesis upgrade --dir %s --apply for the rest", r.Dir)
+	}
 	printf("secrets   repository credentials and incoming webhook secrets are not restored: set any that you use again")
 	printf("data      module data on %s is not part of a mesh backup", r.Node)
 }
@@ -82,12 +88,12 @@ func activeOperators(operators []api.Operator, now time.Time) (names []string) {
 	return names
 }
 
-// printMissingArtifacts prints the imported images and pinned manifests that the mesh had before the backup
+// printMissingArtifacts prints the imported images, pinned manifests and plugins that the mesh had before the backup
 // but that were not restored.
 func (r *restorer) printMissingArtifacts(ctx context.Context) error {
 	client := r.APIClient()
 	defer client.Close()
-	if len(r.backup.Mappings) > 0 { // an older controller backs up no image mappings, and lacks the ImageMappings API
+	if len(r.backup.Mappings) > 0 {
 		now, err := api.ImageMappings.Do(ctx, client, api.None{})
 		if err != nil {
 			return err
@@ -103,7 +109,7 @@ func (r *restorer) printMissingArtifacts(ctx context.Context) error {
 		return err
 	}
 	for _, finding := range check.Findings {
-		if finding.Check == backup.CheckMissingPin {
+		if finding.Check == backup.CheckMissingPin || finding.Check == checkMissingPlugin {
 			fmt.Fprintf(r.Out, "missing   %s: %s\n", finding.Message, finding.Fix)
 		}
 	}

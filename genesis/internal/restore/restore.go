@@ -74,7 +74,7 @@ type restorer struct {
 	backup          archive.Summary
 	oldInstallation backup.Installation // the keys and configuration in the backup
 	state           restoreState
-	built           []schema.Result // the control-plane modules that the backup lacked
+	built           []schema.Result // the control-plane modules that the backup lacked, or had from another release
 }
 
 // restoreState is stored on disk so that an interrupted restore can resume.
