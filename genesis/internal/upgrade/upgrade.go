@@ -15,10 +15,12 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/preflight"
+	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/genesis/internal/rollout"
 	"github.com/mesh-control/mesh/genesis/internal/source"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/hint"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -56,7 +58,7 @@ func (u *Upgrader) Import(ctx context.Context) error {
 	if err := u.in.CheckHasEngine(); err != nil {
 		return err
 	}
-	return u.in.RerunPhases(ctx,
+	return u.runPhases(ctx,
 		journal.Phase{Name: "plugins", Run: u.release.CheckPlugins},
 		journal.Phase{Name: "carry", Run: u.release.Carry},
 		journal.Phase{Name: "source", Run: u.release.FetchSource},
@@ -64,7 +66,21 @@ func (u *Upgrader) Import(ctx context.Context) error {
 	)
 }
 
-// Apply imports the release, builds it and rolls it out. With all, it also deploys the modules that applications use.
+// runPhases first refuses a mesh that is too old for this release.
+func (u *Upgrader) runPhases(ctx context.Context, phases ...journal.Phase) error {
+	return u.in.RerunPhases(ctx, append([]journal.Phase{{Name: "release", Run: u.checkUpgradable}}, phases...)...)
+}
+
+// checkUpgradable waits for a controller that is restarting.
+func (u *Upgrader) checkUpgradable(ctx context.Context) (string, error) {
+	client := u.in.APIClient()
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
+	defer cancel()
+	return retry.WhileUnavailable(ctx, func() (string, error) { return "", apiclient.CheckUpgradable(ctx, client) })
+}
+
+// Apply imports the release, builds it and rolls it out. With all, it also deploys the other modules, such as postgres.
 func (u *Upgrader) Apply(ctx context.Context, all bool) error {
 	if err := u.CheckCLIIsInstalled(); err != nil {
 		return err
@@ -84,7 +100,7 @@ func (u *Upgrader) Apply(ctx context.Context, all bool) error {
 		return cmd.Run()
 	}
 	err = rollout.Upgrade{
-		Controller: client, RunCLI: run, ImportPackaged: u.importPackagedBuilds, Node: u.in.Node, GoImage: goImage, All: all, Out: u.in.Out,
+		Controller: client, RunCLI: run, ImportPackaged: u.importPackagedBuilds, GoImage: goImage, All: all, Out: u.in.Out,
 	}.Run(ctx)
 	if err != nil {
 		return err
@@ -102,7 +118,7 @@ func (u *Upgrader) CheckCLIIsInstalled() error {
 
 // ImportImages imports only the release's images and Go modules.
 func (u *Upgrader) ImportImages(ctx context.Context) error {
-	return u.in.RerunPhases(ctx,
+	return u.runPhases(ctx,
 		journal.Phase{Name: "carry", Run: u.release.Carry},
 		journal.Phase{Name: "go", Run: u.checkBuilderGoVersion},
 	)
@@ -118,14 +134,11 @@ func (u *Upgrader) checkBuilderGoVersion(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	client := u.in.APIClient()
-	defer client.Close()
-	canDeploy, _ := rollout.CanDeploy(ctx, client) // an import needs no controller, and each accepts a push
-	return goUpgradeAdvice(current, runtime.Version(), u.in.Node, replacement, canDeploy), nil
+	return goUpgradeAdvice(current, runtime.Version(), u.in.Node, replacement), nil
 }
 
 // builderGoVersion returns the Go version that the mesh compiles with. If that is older than this release's, it also
-// returns the imported toolchain image by digest. A tag would not work: builders of earlier releases cache what a tag resolves to.
+// returns the imported toolchain image by digest. A tag would not work: a builder may have cached what a tag resolves to.
 func (u *Upgrader) builderGoVersion(ctx context.Context) (current, replacement string, err error) {
 	_, client, err := u.in.ActiveRegistry(ctx)
 	if err != nil {
@@ -141,14 +154,11 @@ func (u *Upgrader) builderGoVersion(ctx context.Context) (current, replacement s
 	return current, image + "@" + digest, err
 }
 
-func goUpgradeAdvice(currentVersion, requiredVersion, node, image string, canDeploy bool) string {
+func goUpgradeAdvice(currentVersion, requiredVersion, node, image string) string {
 	if version.Compare(currentVersion, requiredVersion) >= 0 {
 		return "the mesh compiles with " + currentVersion
 	}
-	release := "mesh push " + node
-	if canDeploy {
-		release = hint.Apply(controlplane.BuilderModule)
-	}
 	return fmt.Sprintf("this release uses %s, and the mesh was built with %s. Unless you use --apply, run this for each builder:\n"+
-		"        mesh assign builder --node %s --set toolchain-go=%s && %s", requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image, release)
+		"        mesh assign builder --node %s --set toolchain-go=%s && %s",
+		requiredVersion, cmp.Or(currentVersion, "an unknown version"), node, image, hint.Apply(controlplane.BuilderModule))
 }
