@@ -49,8 +49,6 @@ func (r Reference) ExtraDatabase() string {
 	return ""
 }
 
-}
-
 const maxExtraDatabases = 8
 
 func isSQLProvision(name string) bool { return name == "postgresql" || name == "mysql" }
