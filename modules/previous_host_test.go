@@ -55,7 +55,7 @@ func TestPreviousHostParsesItsUpgrade(t *testing.T) {
 	}
 }
 
-// composeUpgrade composes [compose.UpgradeModules] for an outdated host.
+// composeUpgrade composes [schema.UpgradeModules] for an outdated host.
 func composeUpgrade(t *testing.T) schema.Declaration {
 	t.Helper()
 	_, public, err := pki.NewSealingKey()
@@ -82,7 +82,7 @@ func composeUpgrade(t *testing.T) schema.Declaration {
 		ArtifactStore: &schema.ArtifactStore{URL: "https://10.0.0.1:5000", Fingerprint: digest, Token: &sealed},
 	}
 	modules := parseModules(t, ".")
-	for _, name := range compose.UpgradeModules {
+	for _, name := range schema.UpgradeModules {
 		module := modules[name]
 		for i := range module.Resources {
 			r := &module.Resources[i]

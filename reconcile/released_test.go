@@ -23,7 +23,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -74,7 +73,7 @@ func TestHostOfEachReleaseIsOutdatedAndKeepsItsApplications(t *testing.T) {
 		}
 		m.Recompose(released.Node)
 		for _, change := range mustCall(m, api.DeliveryPlan, api.PlanIn{Nodes: []string{released.Node}}).Nodes[0].Changes {
-			if change.Type != "section" && !slices.Contains(compose.UpgradeModules, schema.ModuleOf(change.Resource)) { // the registry is another
+			if change.Type != "section" && !slices.Contains(schema.UpgradeModules, schema.ModuleOf(change.Resource)) { // the registry is another
 				t.Errorf("the plan has %+v, want only the upgrade", change)
 			}
 		}

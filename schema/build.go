@@ -64,7 +64,7 @@ type Job struct {
 // IsUpgrade reports whether the job builds a program that an upgrade replaces. A builder of any protocol takes such a job, because
 // it could otherwise never be replaced. The previous release must therefore be able to parse it.
 func (j Job) IsUpgrade() bool {
-	return slices.Contains([]string{"catalogue", "controller", "builder", "host"}, j.Module)
+	return slices.Contains(UpgradeModules, j.Module)
 }
 
 // Promotion identifies the build of an environment whose artifacts a job takes.

@@ -9,9 +9,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// UpgradeModules are the modules that an outdated host still gets. The previous release must be able to parse them.
-var UpgradeModules = []string{"catalogue", "controller", "builder", "host"}
-
 // HostOutdatedError refuses something on a node for which [Node.HostOutdated] is set.
 func HostOutdatedError(node string) *api.Error {
 	return &api.Error{
@@ -30,7 +27,7 @@ func upgradeCommands(module, node string) string {
 // refuse the whole declaration, and so its own upgrade.
 func (c *composer) checkHostCurrent(placed Placed, resources []schema.Resource) []api.Blocked {
 	module := placed.Assignment.Module
-	if !c.node.HostOutdated || c.input.Mesh.Reverts || slices.Contains(UpgradeModules, module) {
+	if !c.node.HostOutdated || c.input.Mesh.Reverts || slices.Contains(schema.UpgradeModules, module) {
 		return nil
 	}
 	manifest, _ := c.input.Mesh.Manifest(placed.Assignment)

@@ -177,7 +177,7 @@ func (u Upgrade) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := u.backUpMesh(ctx); err != nil {
+	if err := u.backUpMesh(ctx, state); err != nil {
 		return err
 	}
 	steps := u.steps(state, builders)
@@ -194,7 +194,11 @@ func (u Upgrade) Run(ctx context.Context) error {
 
 // backUpMesh precedes the release's migrations, which cannot be undone. It respects a schedule that is off or paused: the
 // backup of a partly restored mesh must not become the newest.
-func (u Upgrade) backUpMesh(ctx context.Context) error {
+func (u Upgrade) backUpMesh(ctx context.Context, state meshState) error {
+	if state.isInterrupted() { // an outdated host would refuse the backup
+		fmt.Fprintln(u.Out, "the controller is already upgraded, so the upgrade continues without another backup")
+		return nil
+	}
 	status, err := api.BackupStatusShow.Do(ctx, u.Controller, api.None{})
 	if err != nil {
 		return fmt.Errorf("look up the backup target: %w", err)

@@ -252,3 +252,18 @@ func TestUpgradeBacksUpAndDeploysOnlyItsModules(t *testing.T) {
 		})
 	}
 }
+
+func TestInterruptedUpgradeContinuesWithoutABackup(t *testing.T) {
+	for outdated, want := range map[string]int{"up": 0, "down": 1} {
+		t.Run(outdated, func(t *testing.T) {
+			m := newFakeMesh()
+			m.backups = api.BackupStatus{Location: "/mnt/backups", Next: time.Now()}
+			i := slices.IndexFunc(m.nodes, func(n api.Node) bool { return n.Name == outdated })
+			m.nodes[i].Reasons = []api.Reason{{Code: api.ReasonHostOutdated}}
+			m.mustUpgrade(t, "")
+			if got := m.commandsWith("backup run"); len(got) != want {
+				t.Errorf("backups = %q, want %d", got, want)
+			}
+		})
+	}
+}

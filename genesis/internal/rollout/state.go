@@ -68,6 +68,12 @@ func (s meshState) nodesToGiveHost() (nodes []string) {
 	return nodes
 }
 
+// isInterrupted reports whether an upgrade has replaced the controller, but not yet every reachable host.
+func (s meshState) isInterrupted() bool {
+	isOutdated := func(r api.Reason) bool { return r.Code == api.ReasonHostOutdated }
+	return slices.ContainsFunc(s.reachableNodesOf(host), func(node string) bool { return slices.ContainsFunc(s.nodes[node].Reasons, isOutdated) })
+}
+
 // runsOwn reports whether a module is assigned, and follows Mesh's source.
 func (s meshState) runsOwn(module string) bool {
 	m := s.modules[module]
