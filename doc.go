@@ -79,7 +79,7 @@
 //
 // # Migrations
 //
-// Two versions can share the database during an upgrade, and the old one can be restored after the new one has
+// Two versions can share the database during an upgrade, and the previous one can be rolled back to after the new one has
 // migrated. Down migrations would lose data and would have to work at the worst moment, so there are none. Instead:
 //
 //   - A migration only adds tables, indexes and columns with defaults. It may replace an index that enforces nothing.
@@ -89,8 +89,6 @@
 //   - Queries name their columns, and a controller ignores ledger entries that it does not know.
 //
 // # Similar names
-//
-// These names are exported or stored, so they cannot change.
 //
 //   - host.Host is the node agent. extension.Host runs extensions, and toolchain.Host compiles without a container.
 //   - registry is the OCI client. registries copies and moves registries, and extension.Registry looks up what
