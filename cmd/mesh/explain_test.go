@@ -125,7 +125,7 @@ func TestFailedApplyIsReported(t *testing.T) {
 
 func TestRemediesUseExistingCommandsAndFlags(t *testing.T) {
 	t.Parallel()
-	clauses := regexp.MustCompile(`[,;]| then `)
+	clauses := regexp.MustCompile(`[,;]| then | && `)
 	flags := regexp.MustCompile(`--([a-z-]+)`)
 	checked := 0
 	for _, group := range reasons.Groups {

@@ -166,10 +166,11 @@ func TestLongRemovalTreatsUndecidedFilesAsData(t *testing.T) {
 
 func TestDeployUsesTheReportOfAHostThatFailsTheCheck(t *testing.T) {
 	m := newMesh(t)
-	m.startReportingHost("n1", written.Report{Paths: []written.Path{{Resource: "notes/run", Path: "/app/data", Files: 1}}}).
-		Execute(func(order command.Order) command.Answer {
-			return command.Answer{ID: order.ID, State: command.StateFailed, Message: "busy"}
-		})
+	n1 := m.startReportingHost("n1", written.Report{Paths: []written.Path{{Resource: "notes/run", Path: "/app/data", Files: 1}}})
+	n1.ReceiveScans()
+	n1.Execute(func(order command.Order) command.Answer {
+		return command.Answer{ID: order.ID, State: command.StateFailed, Message: "busy"}
+	})
 	m.Hold(builtResult("notes", "1", nil))
 	m.run("assign", "notes", "--node", "n1").wantExit(exitDone)
 	m.run("deploy", "notes", "--no-build", "-y").wantExit(exitDone)

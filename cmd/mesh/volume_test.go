@@ -34,7 +34,7 @@ func TestRelocatingAStatefulModuleNeedsTheFlag(t *testing.T) {
 	m.run("node", "uncordon", "n2").wantExit(exitDone)
 	m.run("node", "drain", "n1", "-y").wantExit(exitPartly).wantStdout("it is stateful", "mesh move wiki --to NODE")
 	m.run("node", "drain", "n1", "-y", "--relocate-stateful").wantExit(exitDone).wantStdout("moves to n2")
-	m.run("volume", "rm", "wiki/data", "--node", "n1", "-y").wantExit(exitFailed).wantStderr("does not report volumes", "mesh assign host --node n1")
+	m.run("volume", "rm", "wiki/data", "--node", "n1", "-y").wantExit(exitFailed).wantStderr("does not report volumes", "its container engine")
 	m.run("node", "forget", "n2", "-y").wantStderr("wiki is stateful")
 	m.run("node", "forget", "n2", "-y", "--relocate-stateful").wantExit(exitDone)
 }

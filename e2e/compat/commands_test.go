@@ -33,7 +33,7 @@ func TestReleasedCommandsAndFlagsRemain(t *testing.T) {
 			t.Errorf("%s was removed", command)
 			continue
 		}
-		for _, flag := range removedFlags[command] {
+		for _, flag := range removedFlags[words[0]] {
 			delete(commands[command], flag)
 		}
 		assertFlagsRemain(t, command, commands[command], help.of(t, command))

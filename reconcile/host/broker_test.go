@@ -155,7 +155,7 @@ func TestHostAppliesOnlyNewestDeclarationAfterDowntime(t *testing.T) {
 	parts := []string{
 		schema.InventoryCapacity, datagate.InventoryKey, schema.InventoryDevices, schema.InventoryFailures, schema.InventoryFaults,
 		schema.InventoryImages, schema.InventoryMachine, netboot.InventoryMACs, schema.InventoryModules, schema.InventoryNetworks,
-		schema.InventoryReleases, schema.InventoryUsage, schema.InventoryVolumes,
+		schema.InventoryProtocol, schema.InventoryReleases, schema.InventoryUsage, schema.InventoryVolumes,
 	}
 	if got := slices.Sorted(maps.Keys(last.Inventory)); !slices.Equal(got, parts) {
 		t.Errorf("inventory sections = %v, want %v", got, parts)

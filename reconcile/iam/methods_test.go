@@ -165,6 +165,10 @@ func TestNoMethodExceedsARole(t *testing.T) {
 	before, all := tableDigests(t, m), slices.Sorted(maps.Keys(methods))
 	for _, operator := range []string{"viewer", "limited"} {
 		callAll(operator, other, all...)
+		// A viewer may read the size of a module's data, which only its node can measure.
+		if _, err := m.Pool.Exec(t.Context(), `DELETE FROM mesh.commands WHERE (kind, asked_by) = ('data.measure', 'viewer')`); err != nil {
+			t.Fatal(err)
+		}
 		for table, digest := range tableDigests(t, m) {
 			if digest != before[table] {
 				t.Errorf("%s changed the table %s", operator, table)

@@ -3,6 +3,7 @@ package dashboard_test
 import (
 	"bytes"
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"net"
 	"net/http"
@@ -23,6 +24,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/internal/observe/dashboard/screen"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -80,6 +82,10 @@ func newTerminalMesh(t *testing.T) *terminalMesh {
 	}
 	engine := testenv.Engine(t)
 	t.Cleanup(func() { m.runHost("stop", "--services", "--images") })
+	// The default port of the registry proxy may be in use by another host on this machine.
+	config := host.Config{Mesh: m.Config.Mesh, Node: "n1", DeclarationKey: m.Config.DeclarationKey.Public().(ed25519.PublicKey), ProxyPort: testenv.FreePort(t)}
+	testenv.ShareLoopback(t, engine, config.ProxyPort)
+	check(host.SaveConfig(host.NewLayout(root).ConfigFile(), config))
 	m.runHost("join", strings.Fields(reconciletest.Do(m.Mesh, api.NodeInvite, api.NodeInviteIn{Node: "n1"}).Command)[1], "--engine", engine)
 
 	image := pushBusyBox(t, store.Client(t))
