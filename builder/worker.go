@@ -39,10 +39,7 @@ type Worker struct {
 	metrics *metrics
 }
 
-// Measure registers the worker's metrics. Call it before Run.
-func (w *Worker) Measure(registry prometheus.Registerer) { MeasureWorkers(registry, w) }
-
-// MeasureWorkers is like [Worker.Measure] for the workers of one process, whose builds are counted together.
+// MeasureWorkers registers the metrics of one process's workers, whose builds are counted together. Call it before they run.
 func MeasureWorkers(registry prometheus.Registerer, workers ...*Worker) {
 	shared := newMetrics(registry)
 	for _, w := range workers {

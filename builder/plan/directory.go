@@ -133,10 +133,6 @@ func (d *directory) Read(name string) ([]byte, error) {
 	}
 }
 
-// ReadFile reads a regular file. It rejects symbolic links because builds reject them too. It rejects pipes
-// and devices because reading them could block forever.
-func ReadFile(name string) ([]byte, error) { return buildrules.ReadFile(name) }
-
 // Entries implements [Files].
 func (d *directory) Entries(dir string) ([]archive.Entry, error) {
 	if entry, _ := d.Entry(path.Clean(dir)); entry.Kind != archive.Directory {

@@ -87,12 +87,7 @@ func (c *Container) PinFor(ctx context.Context, platform string) (Image, error) 
 	return pinImage(ctx, c.Registry, c.Language, c.Image, c.Pinned().Resolved, platform)
 }
 
-// PinOfficial copies Docker Hub's official image for a toolchain version into the mesh's registry.
-func PinOfficial(ctx context.Context, client *registry.Client, language, version string) (Image, error) {
-	return PinOfficialFor(ctx, client, language, version, "linux/"+runtime.GOARCH)
-}
-
-// PinOfficialFor is like [PinOfficial], for any platform.
+// PinOfficialFor copies Docker Hub's official image for a toolchain version and platform into the mesh's registry.
 func PinOfficialFor(ctx context.Context, client *registry.Client, language, version, platform string) (Image, error) {
 	name := langversion.Image(language, compile.Series(language, version))
 	resolved, err := resolveTag(ctx, client, name)

@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-// removedFlags lists the flags of release 0.6 whose removal the changelog describes, by command.
+// removedFlags lists the flags of release 0.6 whose removal the changelog describes, by program.
 var removedFlags = map[string][]string{"mesh-builder": {"trust"}}
 
 // The test reads the commands from the reference pages of release 0.6, and runs this checkout's programs with --help. The

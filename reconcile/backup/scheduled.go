@@ -14,12 +14,7 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// Prepare returns the file that [api.BackupWrite] would stream to the named operator.
-func (b *Backup) Prepare(ctx context.Context, c *extension.Context, by string) (api.File, error) {
-	return b.prepareForCurrentKey(ctx, c, request{by: by})
-}
-
-// PrepareFor is like [Backup.Prepare], but encrypts the file to the given public key. A backup target keeps its key when the
+// PrepareFor returns the file of [api.BackupWrite], encrypted to the given public key. A backup target keeps its key when the
 // mesh's is replaced, and a recovery must need only one.
 func (b *Backup) PrepareFor(ctx context.Context, c *extension.Context, by, recipient string) (api.File, error) {
 	return b.prepareBackup(ctx, c, request{by: by, recipient: recipient})

@@ -27,11 +27,6 @@ func Endpoints(ctx context.Context, q Queryer) (controllers []string, broker sch
 	return controllers, broker, nil
 }
 
-// BrokerCredential is like [NodeBrokerCredential], for a machine in the control plane's network.
-func BrokerCredential(ctx context.Context, q Queryer, own schema.Broker, account bus.Account) (schema.Credential, error) {
-	return NodeBrokerCredential(ctx, q, own, "", account)
-}
-
 // NodeBrokerCredential returns the credential that a node needs for account. It names the broker in [Endpoints], or else
 // the controller's own.
 func NodeBrokerCredential(ctx context.Context, q Queryer, own schema.Broker, node string, account bus.Account) (schema.Credential, error) {
