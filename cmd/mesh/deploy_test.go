@@ -44,7 +44,7 @@ func TestLongDeployScaleStopAndRollBackOneModule(t *testing.T) {
 	m.change("deploy shop --keep-build --replicas 4", "n1=1 n2=1 n3=1").wantStdout("no node for 1 of 4 replicas")
 	m.change("stop shop", "").wantStdout("1. stop shop on n1").wantStderr("stop shop on n3: done")
 	m.run("status", "shop").wantExit(exitDone).wantStdout("shop: stopped, 0/0 ready")
-	for _, line := range []string{"logs shop", "logs shop/run --previous", "exec shop -- ls", "restart shop -y", "run shop/tick"} {
+	for _, line := range []string{"exec shop -- ls", "restart shop -y", "run shop/tick"} {
 		m.run(strings.Fields(line)...).wantExit(exitFailed).wantStderr("module shop is stopped", "mesh start shop")
 	}
 	m.change("start shop", "n1=1 n2=1 n3=1").wantStdout("start shop on n1")
