@@ -14,7 +14,7 @@ const Protocol = 1
 
 // UpgradeModules are the modules that an outdated builder still builds, and an outdated host still gets. The previous release must be
 // able to parse them.
-var UpgradeModules = []string{"catalogue", "controller", "builder", "host"}
+var UpgradeModules = []string{"catalogue", "controller", "builder", "host", "ingress"}
 
 // InventoryProtocol is the key in [Report.Inventory] for the host's [Protocol]. It is no field of the report, because the previous
 // controller would refuse that.

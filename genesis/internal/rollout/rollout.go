@@ -71,42 +71,18 @@ func deployCommand(module string, flags ...string) []string {
 	return slices.Concat([]string{"deploy", module, "--no-build", "--retry", longTimeout}, flags)
 }
 
-// addDeployAfterHosts is like addDeploy, for a module that an outdated host does not get.
-func (s *step) addDeployAfterHosts(state meshState, module string) {
+// addDeployAfterHosts is like addDeploy, for a module that an outdated host does not get. It stays pending while such a node is off.
+func (s *step) addDeployAfterHosts(module string) {
 	s.actions = append(s.actions, func(ctx context.Context, u Upgrade) error {
-		reachable := state.reachableNodesOf(module)
-		if len(reachable) == len(state.nodesOf(module)) {
-			return u.runCommand(ctx, deployCommand(module)...)
-		}
-		plan, err := api.ReleasePreview.Do(ctx, u.Controller, api.ReleaseIn{Module: module, Retry: true})
-		if err != nil {
-			return fmt.Errorf("plan the deploy of %s: %w", module, err)
-		}
-		if len(plan.Blocked) == 0 {
-			return u.runCommand(ctx, deployCommand(module)...)
-		}
-		fmt.Fprintf(u.Out, "%s cannot be deployed on all its nodes: %s\n", module, api.Messages(plan.Blocked))
-		return u.pushIfOnlyPending(ctx, module, reachable)
-	})
-}
-
-// pushIfOnlyPending releases a module on those of the nodes where a push changes only what the upgrade replaces.
-func (u Upgrade) pushIfOnlyPending(ctx context.Context, module string, nodes []string) error {
-	isOther := func(name string) bool { return name != module && !slices.Contains(upgraded, name) }
-	var pushed []string
-	for _, node := range nodes {
-		pending, err := pendingOn(ctx, u.Controller, []string{node})
+		now, err := readMeshState(ctx, u.Controller)
 		if err != nil {
 			return err
 		}
-		if slices.Contains(pending, module) && !slices.ContainsFunc(pending, isOther) {
-			pushed = append(pushed, node)
+		if slices.ContainsFunc(now.nodesOf(module), now.isOutdated) {
+			return nil
 		}
-	}
-	if len(pushed) == 0 {
-		return nil
-	}
-	return u.runCommand(ctx, slices.Concat([]string{"push", longTimeout}, pushed)...)
+		return u.runCommand(ctx, deployCommand(module)...)
+	})
 }
 
 // addNewDefaults appends a second deploy of the modules that the previous controller has composed, if the new one gives them other defaults.
@@ -233,7 +209,7 @@ func (u Upgrade) buildersForGoImage(ctx context.Context, state meshState) (nodes
 }
 
 // steps compiles everything before it replaces anything: a release that does not compile then changes no node, and the new controller
-// gives the old builders no job. It sends an old host only the control plane and its own upgrade, so the other modules follow the hosts.
+// gives the old builders no job. It sends an old host only schema.UpgradeModules, so the other modules follow the hosts.
 func (u Upgrade) steps(state meshState, builders []string) []step {
 	toolchain := step{title: "replace the builders' Go toolchain"}
 	for _, node := range builders {
@@ -254,12 +230,12 @@ func (u Upgrade) steps(state meshState, builders []string) []step {
 	store := step{title: "upgrade the registry"}
 	if state.runsOwn(registry) {
 		store.add("build", registry, "--no-cache")
-		store.addDeployAfterHosts(state, registry)
+		store.addDeployAfterHosts(registry)
 	}
 
 	ingresses := step{title: "upgrade the ingresses"}
 	if state.runsOwn(ingress) {
-		ingresses.addDeployAfterHosts(state, ingress)
+		ingresses.addDeploy(state, ingress)
 	}
 
 	all := []step{toolchain, buildStep(state), control, hosts, store, ingresses, u.otherModulesStep(state)}
@@ -295,7 +271,7 @@ func (u Upgrade) otherModulesStep(state meshState) step {
 	if u.All {
 		for _, module := range assigned {
 			s.addImport(true, module)
-			s.addDeployAfterHosts(state, module)
+			s.addDeployAfterHosts(module)
 		}
 	}
 	return s
@@ -307,6 +283,7 @@ func (u Upgrade) printSummary(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the release was rolled out, but its result is unknown: %w", err)
 	}
+	others, _ := now.otherModules()
 	var late, skipped, pending, behind, unbuilt []string
 	for name, node := range now.nodes {
 		switch {
@@ -317,7 +294,8 @@ func (u Upgrade) printSummary(ctx context.Context) error {
 		}
 		for _, module := range node.Modules {
 			isSent := module.Told == module.Declared && len(module.Blocked) == 0
-			if (module.Module == registry || module.Module == ingress) && !isSent {
+			isUpgraded := module.Module == registry || (u.All && slices.Contains(others, module.Module))
+			if isUpgraded && !isSent {
 				pending = append(pending, module.Module+" on "+name)
 			}
 		}
@@ -335,7 +313,7 @@ func (u Upgrade) printSummary(ctx context.Context) error {
 		names  []string
 		format string
 	}{
-		{late, "nodes     %s: unreachable; each upgrades its host when it returns\n"},
+		{late, "nodes     %s: unreachable; each upgrades when it returns\n"},
 		{skipped, "hosts     %s: suspended, or not joined yet; later, run the upgrade again\n"},
 		{pending, "pending   %s: run the upgrade again when all nodes are reachable\n"},
 		{unbuilt, "VMs       keep running; before you next build one, run mesh build %s\n"},

@@ -19,9 +19,8 @@ type fakeMesh struct {
 	modules  []api.ModuleStatus
 	nodes    []api.Node
 	plan     []api.NodePlan
-	blocked  []api.Blocked // of each deploy's plan
-	failing  string        // a command that fails
-	packaged []string      // the modules whose programs the release has
+	failing  string   // a command that fails
+	packaged []string // the modules whose programs the release has
 	backups  api.BackupStatus
 	all      bool
 	commands []string
@@ -93,7 +92,6 @@ func (m *fakeMesh) Post(_ context.Context, path string, body []byte) ([]byte, er
 		api.NodeList.Path():         api.NodeListOut{Nodes: m.nodes},
 		api.NodeShow.Path():         api.NodeShowOut{Agent: agent},
 		api.DeliveryPlan.Path():     api.PlanOut{Nodes: plan},
-		api.ReleasePreview.Path():   api.ReleasePlan{Blocked: m.blocked},
 		api.BackupStatusShow.Path(): m.backups,
 	}[path])
 }
@@ -178,15 +176,16 @@ func TestUpgradeLeavesAnotherModuleNamedIngress(t *testing.T) {
 	assertCommands(t, m.commandsWith(ingress))
 }
 
-func TestUpgradePushesTheIngressIfAnUnreachableNodeBlocksItsDeploy(t *testing.T) {
+func TestUpgradeSendsAnOutdatedNodeThatIsOffItsIngressButNoOtherModule(t *testing.T) {
 	t.Parallel()
 	m := newFakeMesh()
-	m.blocked = []api.Blocked{{Module: ingress, Message: "the host on down is outdated"}}
-	m.plan = []api.NodePlan{changes("up", ingress), changes("down", ingress), changes("n2", ingress, "shop")}
-	m.nodes[4].Modules = []api.NodeModule{{Module: ingress, Told: "old", Declared: "new"}}
+	m.all = true
+	m.modules = append(m.modules, api.ModuleStatus{Module: "postgres", Repository: "mesh.git", Digest: "built", Nodes: []string{"up", "down"}})
+	m.nodes[4].Reasons = []api.Reason{{Code: api.ReasonHostOutdated}}
+	m.nodes[4].Modules = []api.NodeModule{{Module: "postgres", Told: "old", Declared: "new"}}
 	m.mustUpgrade(t, "")
-	assertCommands(t, m.commandsWith("push", "deploy ingress"), "push --timeout=2h up")
-	if want := "pending   ingress on down:"; !strings.Contains(m.out.String(), want) {
+	assertCommands(t, m.commandsWith("deploy postgres", "deploy ingress"), deploy(ingress))
+	if want := "pending   postgres on down:"; !strings.Contains(m.out.String(), want) {
 		t.Errorf("output does not contain %q:\n%s", want, &m.out)
 	}
 }

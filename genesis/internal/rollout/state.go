@@ -70,8 +70,11 @@ func (s meshState) nodesToGiveHost() (nodes []string) {
 
 // isInterrupted reports whether an upgrade has replaced the controller, but not yet every reachable host.
 func (s meshState) isInterrupted() bool {
-	isOutdated := func(r api.Reason) bool { return r.Code == api.ReasonHostOutdated }
-	return slices.ContainsFunc(s.reachableNodesOf(host), func(node string) bool { return slices.ContainsFunc(s.nodes[node].Reasons, isOutdated) })
+	return slices.ContainsFunc(s.reachableNodesOf(host), s.isOutdated)
+}
+
+func (s meshState) isOutdated(node string) bool {
+	return slices.ContainsFunc(s.nodes[node].Reasons, func(r api.Reason) bool { return r.Code == api.ReasonHostOutdated })
 }
 
 // runsOwn reports whether a module is assigned, and follows Mesh's source.
