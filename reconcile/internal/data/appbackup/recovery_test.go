@@ -152,6 +152,33 @@ func TestRecoveryRestoresOnlyTheNodesThatAreLost(t *testing.T) {
 	}
 }
 
+func TestRecoverySendsNoNewMachineTheHostOfAnEarlierRelease(t *testing.T) {
+	for name, test := range map[string]struct {
+		protocol int
+		want     string
+	}{"earlier release": {0, "2"}, "this release": {schema.Protocol, "1"}} {
+		t.Run(name, func(t *testing.T) {
+			m := newMesh(t)
+			m.record(application("host", "1", withoutDatabase))
+			m.assignAndDeploy(api.AssignIn{Module: "host"}, "n2")
+			m.backUpForRecovery("shop")("n1")
+			m.record(application("host", "2", withoutDatabase)) // as the installer does
+			m.inTx(func(ctx context.Context, tx pgx.Tx) error {
+				if _, err := tx.Exec(ctx, `UPDATE mesh.nodes SET protocol = $1 WHERE name = 'n2'`, test.protocol); err != nil {
+					return err
+				}
+				return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: "n1", Made: m.Now()}, true)
+			})
+			m.wipe("n2")
+			do(m, api.BackupRestore, recoverLost("n1,n2"))
+			m.wantRecovery(api.RunSucceeded, "done shop: running, with its data")
+			if got := container(m.hosts["n2"].running.ResourcesOf("host")).Env["VERSION"]; got != test.want {
+				t.Errorf("the version of host = %q, want %s", got, test.want)
+			}
+		})
+	}
+}
+
 func TestRecoveryKeepsDataThatMovedAfterTheBackup(t *testing.T) {
 	m := newMesh(t)
 	lose := m.backUpForRecovery("shop")

@@ -49,7 +49,11 @@ func readRunningVersions(ctx context.Context, q extension.Queryer) (map[string]*
 		if err != nil {
 			return nil, err
 		}
-		nodes[name] = &recoveredNode{State: api.StepPending, Versions: map[string]splice.Version{}}
+		outdated, err := inventory.IsHostOutdated(ctx, q, name)
+		if err != nil {
+			return nil, err
+		}
+		nodes[name] = &recoveredNode{State: api.StepPending, Outdated: outdated, Versions: map[string]splice.Version{}}
 		for module := range last.Modules {
 			running, err := delivery.ReadRunning(ctx, q, last, module)
 			if err != nil {

@@ -53,6 +53,11 @@ func (r *Progress) CollectSections(ctx context.Context, c *extension.Context) (m
 
 func (n *recoveredNode) isFinished() bool { return n.State == api.StepDone && len(n.Unsent) == 0 }
 
+// getsNewestBuild keeps a new machine from returning to an earlier release, whose host would get no restore.
+func (n *recoveredNode) getsNewestBuild(module string) bool {
+	return n.Lost && n.Outdated && slices.Contains(schema.UpgradeModules, module)
+}
+
 // Advance takes each step as far as it can go, and reports whether the caller should soon call it again. sections is the
 // result of [Progress.CollectSections].
 func (r *Progress) Advance(
@@ -214,7 +219,9 @@ func (r recoverer) usedDatabases(module string) []api.BackupPart {
 func (r recoverer) send(ctx context.Context, tx pgx.Tx, last delivery.Pushed, base splice.State, modules []string) (sent []string, _ error) {
 	node, versions := r.Nodes[last.Node], map[string]splice.Version{}
 	for _, module := range modules {
-		versions[module] = node.Versions[module]
+		if !node.getsNewestBuild(module) {
+			versions[module] = node.Versions[module]
+		}
 	}
 	if last.Restored && slices.Contains(modules, "builder") {
 		if err := r.ReaddressBuilder(ctx, tx, last.Node); err != nil {

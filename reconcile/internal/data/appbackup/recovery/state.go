@@ -41,8 +41,9 @@ func (s *step) set(state, message string) { s.State, s.Message = state, message 
 type recoveredNode struct {
 	step
 	Lost     bool                      `json:"lost,omitempty"`
-	Versions map[string]splice.Version `json:"versions"`         // what it ran at the backup, by module
-	Unsent   []string                  `json:"unsent,omitempty"` // the modules that a lost node has yet to be sent
+	Outdated bool                      `json:"outdated,omitempty"` // its host was of an earlier release at the backup
+	Versions map[string]splice.Version `json:"versions"`           // what it ran at the backup, by module
+	Unsent   []string                  `json:"unsent,omitempty"`   // the modules that a lost node has yet to be sent
 }
 
 type recoveredModule struct {
