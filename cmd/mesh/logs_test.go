@@ -67,12 +67,11 @@ func TestLongLogsReadAndFollow(t *testing.T) {
 	c.run("push", "n1", "-y").wantExit(exitDone)
 	c.runUntil(func(r result) bool { return r.hasLine("n2 app/web | started") }, "logs", "app/web", "--timeout", "3s").
 		wantExit(exitTimeout).wantStderr("timed out waiting for n1")
-	// n1 has no archive. It must still get the pattern, which a released host refuses as an unknown field.
 	search := reconciletest.Do(c.Mesh, api.ResourceLogs, api.ResourceLogsIn{Module: "app", Node: "n1", Grep: "x"})
 	var sent command.LogsIn
 	err := c.Pool.QueryRow(t.Context(), `SELECT payload FROM mesh.commands WHERE id = $1`, search.Commands[0].ID).Scan(&sent)
-	if err != nil || sent.Grep != "x" || sent.Archive != nil {
-		t.Errorf("request to n1 = %+v, %v; want the pattern and no archive", sent, err)
+	if err != nil || sent.Grep != "x" || sent.Archive == nil {
+		t.Errorf("request to n1 = %+v, %v; want the pattern and the archive", sent, err)
 	}
 	c.run("logs", "empty").wantExit(exitFailed).wantStderr("module empty has neither containers nor services", "mesh graph")
 	c.run("unassign", "app", "--node", "n1", "-y").wantExit(exitDone)
