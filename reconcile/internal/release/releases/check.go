@@ -73,7 +73,7 @@ func (p *planner) planModule(ctx context.Context, q extension.Queryer) ([]api.Bl
 			blocked = append(blocked, api.Blocked{Module: p.Module, Reason: nodeNotReady, Message: c.String(), Remedy: c.Remedy()})
 		}
 		if t := p.Targets[node]; t.changes(p.Module) {
-			blocked = slices.Concat(blocked, t.blockedReasons(p.Module), p.checkProviders(node), p.checkProvidersRun(node))
+			blocked = slices.Concat(blocked, p.blockedOn(node), p.checkProviders(node), p.checkProvidersRun(node))
 		}
 	}
 	for _, s := range p.steps {
@@ -235,6 +235,18 @@ func (r *release) targetVersions() versions {
 		}
 	}
 	return all
+}
+
+// blockedOn returns why a node's declaration holds the module back. An outdated host that is unreachable cannot be upgraded now.
+func (p *planner) blockedOn(node string) []api.Blocked {
+	blocked := p.Targets[node].blockedReasons(p.Module)
+	for i, b := range blocked {
+		if b.Reason == api.ReasonHostOutdated && slices.Contains(p.unreachable, node) {
+			blocked[i].Message = node + " is unreachable, and its host is from an earlier release; wait for its return, or remove its replica"
+			blocked[i].Remedy = "mesh unassign " + p.Module + " --node " + node
+		}
+	}
+	return blocked
 }
 
 func (t target) blockedReasons(module string) []api.Blocked {

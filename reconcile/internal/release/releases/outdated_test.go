@@ -77,3 +77,16 @@ func TestOutdatedHostThatIsOffFindsItsUpgrade(t *testing.T) {
 	l.respond()
 	l.wantLog("n1 host=1, n2 host=1")
 }
+
+func TestModuleDeploysWithoutItsReplicaOnAnOutdatedHostThatIsOff(t *testing.T) {
+	l := newDeployedLab(t)
+	l.setOutdated("n2")
+	l.powerOff("n2")
+	l.build("shop", "2")
+	l.wantRefused(api.ReleaseIn{Module: "shop"}, "wait for its return, or remove its replica")
+	reconciletest.Do(l.Mesh, api.AssignmentRemove, api.UnassignIn{Module: "shop", Node: "n2"})
+	l.finish(l.deploy("shop"), api.ReleaseSucceeded)
+	l.powerOff("")
+	l.respond()
+	l.wantVersions("shop", "n1=2 n3=2")
+}
