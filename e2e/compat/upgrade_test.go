@@ -3,43 +3,44 @@
 package compat
 
 import (
-	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"fmt"
-	"io"
-	"net"
-	"net/http"
+	"bufio"
 	"os"
-	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
-	"golang.org/x/tools/txtar"
-
-	"github.com/mesh-control/mesh/internal/lab"
 	"github.com/mesh-control/mesh/internal/lab/labtest"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-// nodeTimeout allows a node to be noticed as silent, or to reconnect and upgrade.
-const nodeTimeout = 5 * time.Minute
+const (
+	// previousCLI is the one that the lab has installed.
+	previousCLI = "/usr/local/bin/mesh"
+	// brokenSource is a copy of the checkout, in which one program fails.
+	brokenSource  = "/srv/broken"
+	brokenUpgrade = "bin/mesh-genesis upgrade --dir $DIR --apply --source " + brokenSource
+)
 
-func TestPreviousReleaseUpgradesUnderRequestsAndRestores(t *testing.T) {
+func TestPreviousReleaseUpgradesDespiteFailuresAndRestores(t *testing.T) {
 	f := installPreviousRelease(t)
-	f.deployWeb()
-	containers := f.webContainers()
+	f.deployEverywhere("ingress")
+	web := f.deploySite("web")
+	blog := f.deploySite("blog")
+	containers := web.Containers(f.m1, f.m2, f.m3)
+	ca := f.run(f.m1, "mesh cert ca")
 	old := f.status()
 	f.run(f.m1, "mesh backup key >/srv/recovery.key; mesh backup -o /srv/mesh.backup")
+	rollout := f.startAndPauseRollout(blog)
 	must(t, f.m3.Cut(t.Context()))
 	f.useCheckout(buildCurrentCheckout(t))
 	f.await("m3 is silent", func(now meshStatus) bool { return now.node("m3").State == api.NodeSilent })
 
-	f.underRequests(f.upgrade, f.m1, f.m2)
+	web.UnderRequests(ca, func() {
+		f.upgradeToFailingController(old)
+		f.killUpgradeAfterTheController(old)
+		f.upgradeToFailingHost(old)
+		f.upgrade()
+	}, f.m1, f.m2)
 	upgraded := f.status()
 	for _, module := range []string{"catalogue", "controller", "builder"} {
 		upgraded.assertReplaced(t, old, module, "m1")
@@ -50,13 +51,16 @@ func TestPreviousReleaseUpgradesUnderRequestsAndRestores(t *testing.T) {
 	}
 
 	must(t, f.m3.Heal(t.Context()))
-	f.await("m3 has upgraded its host", func(now meshStatus) bool {
-		m3 := now.node("m3")
-		return m3.Host == now.module("host").BuiltFrom && m3.Applied == m3.Pushed
-	})
-	f.underRequests(f.upgrade, f.m1, f.m2, f.m3)
-	f.status().assertReplaced(t, old, "ingress", "m3")
-	assertEqual(t, "containers after the upgrade", f.webContainers(), containers)
+	web.UnderRequests(ca, func() {
+		f.await("m3 has upgraded", func(now meshStatus) bool {
+			m3 := now.node("m3")
+			return m3.Host == now.module("host").BuiltFrom && m3.Applied == m3.Pushed
+		})
+		f.status().assertReplaced(t, old, "ingress", "m3")
+		f.finishRollout(rollout)
+	}, f.m1, f.m2, f.m3)
+	f.status().assertReplaced(t, old, "blog", "m3")
+	assertEqual(t, "containers after the upgrade", web.Containers(f.m1, f.m2, f.m3), containers)
 
 	f.restore()
 	restored := f.status()
@@ -66,67 +70,7 @@ func TestPreviousReleaseUpgradesUnderRequestsAndRestores(t *testing.T) {
 	assertEqual(t, "restored controller", restored.Version, restored.module("controller").BuiltFrom)
 	f.run(f.m1, "mesh build --behind; mesh push --behind --yes")
 	f.upgrade()
-	f.underRequests(func() { f.run(f.m1, "mesh behind --exit-code") }, f.m1, f.m2, f.m3)
-}
-
-// fleet is a mesh of three lab machines. Its hosts are the installed programs, as after a package's installation.
-type fleet struct {
-	t          *testing.T
-	m1, m2, m3 *lab.Machine
-	git        *lab.Machine
-	prelude    string // precedes each script
-}
-
-func installPreviousRelease(t *testing.T) *fleet {
-	labtest.SkipIfUnavailable(t)
-	l, err := lab.Up(t.Context(), lab.Config{
-		Name: fmt.Sprintf("compat-%d", os.Getpid()), Machines: 3, Owned: true, Out: t.Output(),
-		Checkout: testenv.ReleasedCheckout(t, testenv.Version6), Shared: []string{repositoryRoot(t)},
-	})
-	must(t, err)
-	t.Cleanup(func() { must(t, l.Down(context.Background())) })
-	must(t, l.InstallMesh(t.Context()))
-	machine := func(name string) *lab.Machine {
-		m, err := l.Machine(name)
-		must(t, err)
-		return m
-	}
-	f := &fleet{t: t, m1: machine("m1"), m2: machine("m2"), m3: machine("m3"), git: machine("git")}
-	t.Cleanup(f.logStatusIfFailed)
-	f.shareGoCaches()
-	return f
-}
-
-// shareGoCaches lets the builder use this machine's caches, which saves minutes.
-func (f *fleet) shareGoCaches() {
-	f.run(f.m1, `share() { docker volume create --opt type=none --opt o=bind --opt "device=$2" "mesh-m1-go-$1"; }
-share build "$1"; share mod "$2"`, strings.Fields(mustRun(f.t, ".", "go", "env", "GOCACHE", "GOMODCACHE"))...)
-}
-
-func (f *fleet) run(m *lab.Machine, script string, args ...string) string {
-	f.t.Helper()
-	var stderr strings.Builder
-	cmd := m.Command(f.t.Context(), "sh", append([]string{"-ec", f.prelude + script, "sh"}, args...)...)
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		f.t.Fatalf("on %s: %s: %v\n%s%s", m.Name, script, err, out, &stderr)
-	}
-	return strings.TrimSpace(string(out))
-}
-
-func (f *fleet) logStatusIfFailed() {
-	if !f.t.Failed() {
-		return
-	}
-	const script = `for command in status doctor "node show m1" "node show m3"; do mesh --timeout 30s $command; done`
-	out, _ := f.m1.Command(context.Background(), "sh", "-c", f.prelude+script).CombinedOutput()
-	f.t.Logf("%s", out)
-}
-
-// useCheckout runs the later scripts in a checkout, with its programs.
-func (f *fleet) useCheckout(c checkout) {
-	f.prelude = fmt.Sprintf(`cd '%s'; PATH="$PWD/bin:$PATH"; DIR=/srv/mesh; `, c)
+	web.UnderRequests(ca, func() { f.run(f.m1, "mesh behind --exit-code") }, f.m1, f.m2, f.m3)
 }
 
 // upgrade runs the guide's command for a checkout.
@@ -136,115 +80,83 @@ func (f *fleet) upgrade() {
 	f.t.Log(f.run(f.m1, "exec 2>&1\n"+command))
 }
 
+// breakSource copies the checkout, and inserts a statement after a line of one file.
+func (f *fleet) breakSource(file, line, statement string) {
+	const script = `rm -rf "$1"; mkdir "$1"; tar --exclude ./bin --exclude ./.cache --exclude ./.git --exclude ./dist -c . | tar -xC "$1"`
+	f.run(f.m1, script, brokenSource)
+	path := f.m1.Path(brokenSource + "/" + file)
+	before, after, found := strings.Cut(readFile(f.t, path), line+"\n")
+	if !found {
+		f.t.Fatalf("%s lacks the line %q", file, line)
+	}
+	must(f.t, os.WriteFile(path, []byte(before+line+"\n"+statement+"\n"+after), 0o644))
+}
+
+// upgradeToFailingController has the new controller fail after it has migrated the database and started its workers.
+func (f *fleet) upgradeToFailingController(old meshStatus) {
+	f.breakSource("reconcile/controller.go", "err := c.Host.Initialize(ctx)", `err = errors.Join(err, errors.New("broken"))`)
+	f.mustFail(brokenUpgrade, `the upgrade stopped at "mesh deploy controller`)
+	assertEqual(f.t, "controller after its failure", f.status().Version, old.Version)
+	f.run(f.m1, previousCLI+" build web --no-cache")
+}
+
+// killUpgradeAfterTheController leaves the previous builder beside the new controller. The source has a host that fails to run.
+func (f *fleet) killUpgradeAfterTheController(old meshStatus) {
+	f.breakSource("cmd/mesh-host/main.go", "func main() {", `if len(os.Args) > 1 && os.Args[1] == "run" { os.Exit(1) }`)
+	cmd := f.m1.Command(f.t.Context(), "sh", "-c", f.prelude+"echo $$ >/run/upgrade.pid; exec "+brokenUpgrade+" 2>&1")
+	out, err := cmd.StdoutPipe()
+	must(f.t, err)
+	must(f.t, cmd.Start())
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		f.t.Log(lines.Text())
+		if strings.HasPrefix(lines.Text(), "$ mesh deploy controller") {
+			f.run(f.m1, `kill -9 "$(cat /run/upgrade.pid)"`) // that command continues
+		}
+	}
+	if cmd.Wait() == nil {
+		f.t.Fatal("the upgrade was not killed")
+	}
+	f.await("the controller is replaced", func(now meshStatus) bool { return now.Version != old.Version })
+	f.mustFail(previousCLI+" stop web --yes", "this program is of an earlier release than the controller")
+	f.mustFail("mesh build web --no-cache", "the builder on m1 is of another release than the controller")
+}
+
+// upgradeToFailingHost also uses the previous hosts with the new controller.
+func (f *fleet) upgradeToFailingHost(old meshStatus) {
+	f.mustFail(brokenUpgrade, `the upgrade stopped at "mesh deploy host`)
+	now := f.status()
+	for _, node := range []string{"m1", "m2"} {
+		assertEqual(f.t, "host on "+node+" after the failure", now.node(node).Host, old.node(node).Host)
+	}
+	f.mustFail("mesh rollback controller --yes", "backup")
+	f.t.Log(f.run(f.m1, "exec 2>&1; mesh doctor -o json | grep node.outdated; mesh stop blog --yes; mesh start blog --yes"))
+}
+
+// startAndPauseRollout returns the ID of a rollout that has sent a new version only to its first node.
+func (f *fleet) startAndPauseRollout(site labtest.Site) string {
+	site.Commit("2")
+	f.run(f.m1, `mesh repo refresh; mesh build "$1"; mesh push --behind --wave 1 --detach --soak 10s --yes`, site.Name)
+	id := f.newestRollout().ID
+	f.run(f.m1, `mesh rollout pause "$1"`, id)
+	return id
+}
+
+func (f *fleet) finishRollout(id string) {
+	assertEqual(f.t, "rollout after the upgrade", f.newestRollout().State, api.RolloutPaused)
+	f.run(f.m1, `mesh rollout resume "$1" --yes`, id)
+	f.await("the rollout has ended", func(meshStatus) bool { return f.newestRollout().State != api.RolloutRunning })
+	assertEqual(f.t, "resumed rollout", f.newestRollout().State, api.RolloutDone)
+}
+
+func (f *fleet) newestRollout() api.Rollout {
+	var list api.RolloutListOut
+	must(f.t, testenv.DecodeJSON(f.run(f.m1, "mesh rollout ls -o json"), &list))
+	return list.Rollouts[0]
+}
+
 // restore replaces the first machine's installation from the previous release's backup.
 func (f *fleet) restore() {
 	f.run(f.m1, "mesh-genesis uninstall --dir $DIR --yes")
 	f.shareGoCaches()
 	f.t.Log(f.run(f.m1, "mesh-genesis restore --dir $DIR --file /srv/mesh.backup --key-file /srv/recovery.key --offline 2>&1"))
-}
-
-// deployWeb gives each node an ingress and the application of testdata/web.txtar.
-func (f *fleet) deployWeb() {
-	archive, err := txtar.ParseFile("testdata/web.txtar")
-	must(f.t, err)
-	files, err := txtar.FS(archive)
-	must(f.t, err)
-	must(f.t, os.CopyFS(f.git.Path("/srv/web"), files))
-	url := "http://" + f.git.Address + "/web.git"
-	f.run(f.git, `cd /srv/web; git init -q --initial-branch=main; git add -A; git commit -qm 'Add the page'; git push -q "$1" main`, url)
-	f.run(f.m1, `mesh repo add "$1"; mesh repo refresh
-for module in ingress web; do mesh assign $module --node m1 --node m2 --node m3; mesh deploy $module --soak 0 --yes; done`, url)
-}
-
-// webContainers returns the IDs and start times of the application's containers.
-func (f *fleet) webContainers() (lines string) {
-	for _, m := range []*lab.Machine{f.m1, f.m2, f.m3} {
-		lines += f.run(m, `docker inspect --format '{{.Id}} {{.State.StartedAt}}' $(docker ps --quiet --filter label=mesh.module=web)`) + "\n"
-	}
-	return lines
-}
-
-// underRequests calls action while clients use the machines' ingresses, with new and with kept connections. No request may fail.
-func (f *fleet) underRequests(action func(), machines ...*lab.Machine) {
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(f.run(f.m1, "mesh cert ca")))
-	ctx, stop := context.WithCancel(f.t.Context())
-	var clients sync.WaitGroup
-	var sent, failed atomic.Int64
-	defer func() {
-		stop()
-		clients.Wait()
-		f.t.Logf("%d of %d requests failed", failed.Load(), sent.Load())
-	}()
-	for _, m := range machines {
-		for _, keepAlive := range []bool{false, true} {
-			client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{
-				DisableKeepAlives: !keepAlive,
-				TLSClientConfig:   &tls.Config{RootCAs: roots},
-				DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-					return new(net.Dialer).DialContext(ctx, network, m.Address+":443")
-				},
-			}}
-			clients.Go(func() {
-				defer client.CloseIdleConnections()
-				for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) { // sets the request rate
-					sent.Add(1)
-					if err := getPage(client); err != nil && failed.Add(1) <= 5 {
-						f.t.Errorf("%s, request to %s: %v", time.Now().Format(time.StampMilli), m.Name, err)
-					}
-				}
-			})
-		}
-	}
-	action()
-}
-
-func getPage(client *http.Client) error {
-	response, err := client.Get("https://web.example.org/page")
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	page, err := io.ReadAll(response.Body)
-	if err != nil {
-		return err
-	}
-	if string(page) != "hello\n" {
-		return fmt.Errorf("response = %s %q, want the page", response.Status, page)
-	}
-	return nil
-}
-
-type meshStatus struct{ api.Status }
-
-func (f *fleet) status() (status meshStatus) {
-	f.t.Helper()
-	must(f.t, testenv.DecodeJSON(f.run(f.m1, "mesh status -o json"), &status.Status))
-	return status
-}
-
-func (f *fleet) await(what string, holds func(meshStatus) bool) {
-	f.t.Helper()
-	testenv.Eventually(f.t, nodeTimeout, what, func() bool {
-		time.Sleep(2 * time.Second) // each poll starts a program
-		return holds(f.status())
-	})
-}
-
-func (s meshStatus) node(name string) api.Node {
-	return s.Nodes[slices.IndexFunc(s.Nodes, func(n api.Node) bool { return n.Name == name })]
-}
-
-func (s meshStatus) module(name string) api.ModuleStatus {
-	return s.Modules[slices.IndexFunc(s.Modules, func(m api.ModuleStatus) bool { return m.Module == name })]
-}
-
-// assertReplaced checks that a node runs the newest build of a module, and that this differs from an earlier one.
-func (s meshStatus) assertReplaced(t *testing.T, before meshStatus, module, node string) {
-	t.Helper()
-	modules := s.node(node).Modules
-	got := modules[slices.IndexFunc(modules, func(m api.NodeModule) bool { return m.Module == module })].Running
-	if want, old := s.module(module).Digest, before.module(module).Digest; got != want || got == old {
-		t.Errorf("%s on %s = %s, want %s, and not the old %s", module, node, got, want, old)
-	}
 }

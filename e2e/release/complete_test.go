@@ -12,7 +12,7 @@ func TestAirGappedMeshUpgradesFromCompletePackageWithoutCompiling(t *testing.T) 
 	m := labMachine(t, "m5")
 	m.removeDevelopmentTools()
 	m.shareGoCache()
-	m.installVersion6()
+	m.installVersion6(completePackages...)
 	m.shell(`mesh-genesis install --dir /srv/mesh --address "$1" --offline; mesh deploy ingress --yes`, m.Address)
 	m.deployApplication()
 	modules := []string{"hello", "controller", "catalogue", "builder", "registry", "postgres"}

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 // releaseURL is where the lab's git machine serves the release's files.
 const releaseURL = "http://git:8000/release"
 
-func setUpLab(ctx context.Context) error { return startLab(ctx, &shared, "release", 6) }
+func setUpLab(ctx context.Context) error { return startLab(ctx, &shared, "release", 5) }
 
 // startLab starts machines without internet access. Their programs come from the release's tarball.
 func startLab(ctx context.Context, shared *labtest.Shared, name string, machines int) error {

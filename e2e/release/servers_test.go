@@ -117,7 +117,7 @@ func upgradeOnlyMesh(m machine) {
 	m.keepingData(func() {
 		m.runDocumented(installPage, downloadCommand)
 		m.mustFail("mesh-genesis upgrade --dir /srv/mesh --apply --all", "older than release 0.6")
-		m.installVersion6()
+		m.installVersion6(completePackages...)
 		m.t.Log(m.shell("mesh assign host --node n2 --node n3; mesh-genesis upgrade --dir /srv/mesh --apply --all"))
 		m.runDocumented(installPage, downloadCommand)
 		out := m.shell("mesh-genesis upgrade --dir /srv/mesh --apply --all")
