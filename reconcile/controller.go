@@ -184,7 +184,8 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Extensions: slices.Concat(builtIn, []extension.Extension{
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(points), c.monitoring.Extension(),
 			sandboxes.Extension(), baremetal.Extension(), config.loadedPlugins().Extension(),
-			removal.Extension(), operations.Extension(points), exposure.Extension(), c.signIn.Extension(), departure.Extension(), grantreview.Extension(),
+			removal.Extension(), operations.Extension(points, buildsExt), exposure.Extension(), c.signIn.Extension(),
+			departure.Extension(), grantreview.Extension(),
 			keychange.Extension(keychange.Config{Delivery: deliveryExt, ReissueBuilder: buildsExt.ReissueBuilder}),
 			audit.New(config.DeclarationKey),
 		}),

@@ -28,7 +28,7 @@
 // Most packages explain their design in their package comment. Each group below internal lists its own packages.
 //
 //   - API: api, apiclient, command, internal/apidoc
-//   - Framework, work queue, transactions: extension, work, internal/parent, internal/ports
+//   - Framework, work queue, transactions: extension, work, internal/parent
 //   - Nodes, joining, secrets, mesh.json: inventory, secrets, state, internal/machines
 //   - Scheduling, healing: placement, capacity
 //   - Build queue, platforms: builds

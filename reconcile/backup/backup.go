@@ -44,7 +44,6 @@ func (b *Backup) Extension() extension.Extension {
 	type mc = extension.MethodContext
 	return extension.Extension{
 		Name: "backup", Requires: []string{"inventory"}, Migrations: Migrations(),
-		Parts:        []extension.Part{port{}.part()},
 		AfterRestore: recordEpoch,
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{

@@ -91,7 +91,6 @@ func (b *Builds) Extension() extension.Extension {
 		Requires:   []string{"inventory", "secrets"},
 		Migrations: Migrations(),
 		Gives:      extension.Ports{Builds: b},
-		Parts:      []extension.Part{port{b}.part()},
 		References: listRegistryReferences,
 		Prune:      pruneLogs,
 		API: func(*extension.Context) []extension.Method {

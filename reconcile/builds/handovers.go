@@ -90,8 +90,8 @@ func recordRepositoryChange(ctx context.Context, tx pgx.Tx, mesh compose.Mesh, n
 	return inventory.RecordHandover(ctx, tx, compose.Handover{Module: module, Previous: module, Repository: mesh.DataRepository(module), Data: data})
 }
 
-// RehearseRenames implements [ports.Builds].
-func (port) RehearseRenames(ctx context.Context, tx pgx.Tx, next schema.Manifest, removed []string) error {
+// RehearseRenames holds a predicted first build back, as recording the real one would if its commit removes modules that have data.
+func RehearseRenames(ctx context.Context, tx pgx.Tx, next schema.Manifest, removed []string) error {
 	if len(removed) == 0 {
 		return nil
 	}

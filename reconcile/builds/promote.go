@@ -18,13 +18,13 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// CheckPromotion implements [ports.Builds].
-func (p port) CheckPromotion(ctx context.Context, q extension.Queryer, module string, promotion api.Promotion) error {
-	index, err := p.builds.fillIndex(ctx, q, newModuleIndex([]string{module}, false))
+// CheckPromotion returns the reason why a module cannot take the artifacts of an environment's manifest, or nil.
+func (b *Builds) CheckPromotion(ctx context.Context, q extension.Queryer, module string, promotion api.Promotion) error {
+	index, err := b.fillIndex(ctx, q, newModuleIndex([]string{module}, false))
 	if err != nil {
 		return err
 	}
-	_, err = promoter{q, p.builds.config.Secrets, promotion}.planJob(ctx, index.getOrCreate(module))
+	_, err = promoter{q, b.config.Secrets, promotion}.planJob(ctx, index.getOrCreate(module))
 	return err
 }
 

@@ -59,8 +59,8 @@ func (states promotionStates) withoutCopies(manifests map[string]inventory.Manif
 	return manifests
 }
 
-// Promoted implements [ports.Builds].
-func (port) Promoted(ctx context.Context, q inventory.Queryer) (map[string]string, error) {
+// Promoted returns the environment of each module whose promotion lasts. See [api.ModuleStatus.PromotedFrom].
+func Promoted(ctx context.Context, q inventory.Queryer) (map[string]string, error) {
 	states, err := readPromotions(ctx, q)
 	if err != nil {
 		return nil, err

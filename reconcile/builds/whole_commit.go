@@ -11,8 +11,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// SelectRepository implements [ports.Builds].
-func (port) SelectRepository(ctx context.Context, q inventory.Queryer, requested string) (string, error) {
+// SelectRepository returns the watched spelling of the requested URL. The default is the repository with the watched mesh.json, or else
+// the only one besides snapshots and Mesh's own.
+func SelectRepository(ctx context.Context, q inventory.Queryer, requested string) (string, error) {
 	var all, deciding, others []string
 	err := q.QueryRow(ctx, `
 SELECT array_agg(url), array_agg(url) FILTER (WHERE decides),
@@ -33,8 +34,9 @@ FROM catalogue.repositories r WHERE NOT removed AND parent_id IS NULL`).Scan(&al
 	return "", &api.Error{Code: api.CodeInvalidInput, Message: "name a watched repository with --repo", Remedy: "mesh repo ls lists them"}
 }
 
-// HeadSources implements [ports.Builds].
-func (port) HeadSources(ctx context.Context, q inventory.Queryer, url, commit string) (sources []refread.Source, isHead bool, err error) {
+// HeadSources returns the module.json files of a repository, if the catalogue has recorded the given commit as its head. Only a file
+// that owns its module's name has one.
+func HeadSources(ctx context.Context, q inventory.Queryer, url, commit string) (sources []refread.Source, isHead bool, err error) {
 	err = q.QueryRow(ctx, `
 SELECT count(*) > 0, jsonb_agg(jsonb_build_object(
     'module', CASE WHEN s.holder THEN s.module END, 'path', s.path, 'tree', s.tree, 'error', s.error, 'buildVariables', s.document->'build-variables'

@@ -58,7 +58,6 @@ func New(config Config) extension.Extension {
 		Name:       "events",
 		Requires:   []string{"secrets"},
 		Migrations: extension.Migrations(migrations, "events"),
-		Parts:      []extension.Part{port{}.part()},
 		API: func(c *extension.Context) []extension.Method {
 			e.host = c
 			return []extension.Method{

@@ -36,6 +36,12 @@ type Reservations interface {
 	UnplacedModules(ctx context.Context, q Queryer) ([]string, error)
 }
 
+// DataBackups looks up how modules' data is backed up.
+type DataBackups interface {
+	// Policy returns the backup policy. Without a target, that has only the exclusions.
+	Policy(ctx context.Context, q Queryer) (policy api.BackupPolicy, hasTarget bool, _ error)
+}
+
 // Environments lists the environments of the watched repositories.
 type Environments interface {
 	ListEnvironments(ctx context.Context, q Queryer) ([]api.Environment, error)

@@ -49,6 +49,8 @@ type Ports struct {
 	Reservations  Reservations
 	// Environments resolves the roles that are limited to an environment.
 	Environments Environments
+	// DataBackups returns the backup policy of modules' data.
+	DataBackups DataBackups
 }
 
 // Commands is the durable queue of commands to hosts.

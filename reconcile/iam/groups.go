@@ -65,7 +65,7 @@ func revokeRoleFromGroup(ctx context.Context, c *extension.MethodContext, in api
 	if err := lockGrants(ctx, c.Tx); err != nil {
 		return api.None{}, err
 	}
-	if role, err := findRole(ctx, c.Tx, in.Role); err == nil {
+	if role, err := FindRole(ctx, c.Tx, in.Role); err == nil {
 		if err := checkCanGrant(ctx, c, role); err != nil {
 			return api.None{}, err
 		}

@@ -29,7 +29,6 @@ func ExtensionWith(revoker Revoker) extension.Extension {
 	return extension.Extension{
 		Name:       "iam",
 		Migrations: extension.Migrations(migrations, "iam"),
-		Parts:      []extension.Part{port{}.part()},
 		API: func(c *extension.Context) []extension.Method {
 			i.host = c
 			i.store = c.Store

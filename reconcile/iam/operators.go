@@ -195,7 +195,7 @@ func (i *iam) grantRole(ctx context.Context, c *extension.MethodContext, in api.
 
 // checkNewGrant returns an error unless the grant's role and scope are valid, and the caller may grant it.
 func checkNewGrant(ctx context.Context, c *extension.MethodContext, grant api.Grant) error {
-	role, err := findRole(ctx, c.Tx, grant.Role)
+	role, err := FindRole(ctx, c.Tx, grant.Role)
 	if err != nil {
 		return err
 	}
@@ -265,7 +265,7 @@ func (i *iam) revokeRole(ctx context.Context, c *extension.MethodContext, in api
 	if err := checkNotMember(ctx, c.Tx, in.Name); err != nil {
 		return api.None{}, err
 	}
-	if role, err := findRole(ctx, c.Tx, in.Role); err == nil {
+	if role, err := FindRole(ctx, c.Tx, in.Role); err == nil {
 		if err := checkCanGrant(ctx, c, role); err != nil {
 			return api.None{}, err
 		}

@@ -58,8 +58,8 @@ func readRoles(ctx context.Context, q queryer) ([]api.Role, error) {
 	return append(builtIn, custom...), nil
 }
 
-// findRole returns the built-in or custom role with the given name.
-func findRole(ctx context.Context, q queryer, name string) (api.Role, error) {
+// FindRole returns the built-in or custom role with the given name.
+func FindRole(ctx context.Context, q extension.Queryer, name string) (api.Role, error) {
 	roles, err := readRoles(ctx, q)
 	if err != nil {
 		return api.Role{}, err

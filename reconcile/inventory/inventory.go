@@ -80,7 +80,6 @@ func (i *Inventory) Extension() extension.Extension {
 		Nodes:     listNodes,
 		Projected: listNodeLabels,
 		Gives:     extension.Ports{Inventory: i, PKI: i, Environments: i},
-		Parts:     []extension.Part{port{}.part()},
 		Catalog: extension.Catalog{
 			Actions: []string{
 				api.NodeAdd.Action, api.NodeForget.Action, api.NodeLabel.Action, api.NodeInvite.Action, api.NodeJoin.Action, api.NodeCordon.Action,

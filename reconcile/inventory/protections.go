@@ -71,11 +71,12 @@ WHERE ids <> '{}' AND module NOT IN (SELECT module FROM mesh.last_protections) O
 // guardHost is the host name of a module's guard. An older controller prints it as the cause.
 const guardHost = "conditions-need-a-newer-controller.mesh.invalid"
 
-// GuardConditions implements [ports.Inventory].
+// GuardConditions keeps routes with conditions closed under a controller of release 0.5 or earlier, which knows only passwords. It
+// returns the IDs of the guards that need a hash, because such a controller reads one for each row.
 //
 // A guard is a password that nobody can enter, since its user name starts with a colon. That of a module names a route which the module
 // lacks, so the older controller holds just this module back. That of previews takes the place of their password, and covers future ones.
-func (port) GuardConditions(ctx context.Context, tx pgx.Tx) (ids []string, _ error) {
+func GuardConditions(ctx context.Context, tx pgx.Tx) (ids []string, _ error) {
 	return store.Value[[]string](ctx, tx, "guard the conditions of routes against older controllers", `
 WITH guarded AS (
   SELECT DISTINCT previews, target, CASE WHEN previews THEN '' ELSE $1 END AS host, '' AS path FROM mesh.route_conditions

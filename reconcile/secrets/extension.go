@@ -31,7 +31,6 @@ func (s *Secrets) Extension() extension.Extension {
 		Requires:       []string{"inventory"},
 		Migrations:     store.Embedded(migrationFiles, "secrets"),
 		Gives:          extension.Ports{Secrets: s, ModuleSecrets: s},
-		Parts:          []extension.Part{port{s}.part()},
 		CommandKinds:   []command.Kind{command.DropDatabase, command.ShareSecret},
 		Reconcilers:    []extension.Reconciler{{Name: handoverKind, Run: s.handOver}},
 		StatusHandlers: []extension.StatusHandler{recordApplied},

@@ -24,11 +24,11 @@ func (s *Secrets) ExportVersion(ctx context.Context, q extension.Queryer, record
 	if err != nil {
 		return err
 	}
-	if record.Config, err = (port{s}).ExportConfig(ctx, q, record.Module, revision); err != nil {
+	if record.Config, err = s.ExportConfig(ctx, q, record.Module, revision); err != nil {
 		return err
 	}
 	if current != revision {
-		if record.Undeployed, err = (port{s}).ExportConfig(ctx, q, record.Module, current); err != nil {
+		if record.Undeployed, err = s.ExportConfig(ctx, q, record.Module, current); err != nil {
 			return err
 		}
 	}
@@ -48,15 +48,15 @@ func (s *Secrets) ExportVersion(ctx context.Context, q extension.Queryer, record
 	return nil
 }
 
-// ExportConfig implements [ports.Secrets].
-func (p port) ExportConfig(ctx context.Context, q extension.Queryer, module string, revision int) (map[string]moduleversion.Variable, error) {
+// ExportConfig returns the plaintext of a revision of a module's config.
+func (s *Secrets) ExportConfig(ctx context.Context, q extension.Queryer, module string, revision int) (map[string]moduleversion.Variable, error) {
 	config, err := readConfig(ctx, q, module, revision)
 	if err != nil {
 		return nil, err
 	}
 	variables := map[string]moduleversion.Variable{}
 	for name, v := range config {
-		value, err := p.secrets.openVariable(module, name, v)
+		value, err := s.openVariable(module, name, v)
 		if err != nil {
 			return nil, &api.Error{Code: api.CodeConflict, Message: err.Error()}
 		}

@@ -7,8 +7,9 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/network/streams"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -16,7 +17,7 @@ var moduleGrants = managedList[schema.MeshGrant]{
 	kind: "grant", readAction: api.ModuleGrantList.Action, name: schema.MeshGrant.ID,
 	field: func(d *document) *[]schema.MeshGrant { return &d.Grants },
 	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshGrant], error) {
-		return unversioned(ports.InventoryOf(v.Context).ModuleGrants(ctx, v.Tx))
+		return unversioned(inventory.ModuleGrants(ctx, v.Tx))
 	},
 	module: func(e schema.MeshGrant) string { return e.Module },
 	put: func(ctx context.Context, w *writer, e schema.MeshGrant, _ *schema.MeshGrant) error {
@@ -46,7 +47,7 @@ var roles = managedList[schema.MeshRole]{
 	kind: "role", readAction: api.RoleList.Action, name: schema.MeshRole.ID,
 	field: func(d *document) *[]schema.MeshRole { return &d.Roles },
 	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshRole], error) {
-		return unversioned(ports.IAMOf(v.Context).Roles(ctx, v.Tx))
+		return unversioned(iam.Roles(ctx, v.Tx))
 	},
 	compared: fieldsExcept[schema.MeshRole]("name"),
 	put: func(ctx context.Context, w *writer, e schema.MeshRole, _ *schema.MeshRole) error {
@@ -61,7 +62,7 @@ var groups = managedList[schema.MeshGroup]{
 	kind: "group", readAction: api.GroupList.Action, name: schema.MeshGroup.ID,
 	field: func(d *document) *[]schema.MeshGroup { return &d.Groups },
 	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshGroup], error) {
-		return unversioned(ports.IAMOf(v.Context).GroupRoles(ctx, v.Tx))
+		return unversioned(iam.GroupRoles(ctx, v.Tx))
 	},
 	put: func(ctx context.Context, w *writer, e schema.MeshGroup, _ *schema.MeshGroup) error {
 		return call(ctx, w, api.GroupGrant, api.GroupMapping{Group: e.Group, Role: e.Role, Scope: e.On})
@@ -77,7 +78,7 @@ var operators = managedList[schema.MeshOperator]{
 	kind: "operator", readAction: api.OperatorList.Action, name: schema.MeshOperator.ID,
 	field: func(d *document) *[]schema.MeshOperator { return &d.Operators },
 	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshOperator], error) {
-		return unversioned(ports.IAMOf(v.Context).Operators(ctx, v.Tx))
+		return unversioned(iam.Operators(ctx, v.Tx))
 	},
 	compared: func(e schema.MeshOperator) map[string]string {
 		return map[string]string{"roles": fmt.Sprintf("%q", grantsOf(e))}

@@ -6,7 +6,7 @@ import (
 	"maps"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -14,7 +14,7 @@ var pathRules = managedList[schema.MeshPath]{
 	kind: "path", readAction: api.VolumeList.Action, name: schema.MeshPath.ID,
 	field: func(d *document) *[]schema.MeshPath { return &d.Paths },
 	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshPath], error) {
-		return unversioned(ports.InventoryOf(v.Context).PathRules(ctx, v.Tx))
+		return unversioned(inventory.PathRules(ctx, v.Tx))
 	},
 	module:   func(e schema.MeshPath) string { return e.Module },
 	compared: fieldsExcept[schema.MeshPath]("module", "container", "path"),
@@ -61,7 +61,7 @@ var backupPolicy = managedList[schema.MeshBackup]{
 }
 
 func readBackupPolicy(ctx context.Context, v *view) ([]storedEntry[schema.MeshBackup], error) {
-	p, _, err := ports.DataBackupsOf(v.Context).Policy(ctx, v.Tx)
+	p, _, err := v.DataBackups.Policy(ctx, v.Tx)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -15,7 +15,7 @@ var trustRules = managedList[schema.MeshTrust]{
 	kind: "trust", readAction: api.RegistrySigners.Action, name: schema.MeshTrust.ID,
 	field: func(d *document) *[]schema.MeshTrust { return &d.Trust },
 	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshTrust], error) {
-		return unversioned(ports.BuildsOf(v.Context).TrustRules(ctx, v.Tx))
+		return unversioned(builds.TrustRules(ctx, v.Tx))
 	},
 	compared: func(e schema.MeshTrust) map[string]string {
 		return map[string]string{"keys": strings.Join(keyFingerprints(e), " ")}
@@ -55,7 +55,7 @@ var mirrors = managedList[schema.MeshMirror]{
 	kind: "mirror", readAction: api.RegistryHosts.Action, name: schema.MeshMirror.ID,
 	field: func(d *document) *[]schema.MeshMirror { return &d.Mirrors },
 	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshMirror], error) {
-		return unversioned(ports.BuildsOf(v.Context).Mirrors(ctx, v.Tx))
+		return unversioned(builds.Mirrors(ctx, v.Tx))
 	},
 	compared: fieldsExcept[schema.MeshMirror]("host"),
 	put: func(ctx context.Context, w *writer, e schema.MeshMirror, _ *schema.MeshMirror) error {

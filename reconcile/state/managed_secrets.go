@@ -5,7 +5,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/secrets"
@@ -92,7 +91,7 @@ var givenSecrets = managedList[schema.MeshSecret]{
 
 // readGivenSecrets omits the credentials that Mesh has issued to its own modules.
 func readGivenSecrets(ctx context.Context, v *view) (given []storedEntry[schema.MeshSecret], _ error) {
-	all, err := versioned(ports.SecretsOf(v.Context).GivenSecrets(ctx, v.Tx))
+	all, err := versioned(secrets.GivenSecrets(ctx, v.Tx))
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +111,7 @@ var passwords = managedList[schema.MeshPassword]{
 	kind: "password", readAction: api.RouteList.Action, name: schema.MeshPassword.ID,
 	field: func(d *document) *[]schema.MeshPassword { return &d.Passwords },
 	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshPassword], error) {
-		return versioned(ports.InventoryOf(v.Context).Passwords(ctx, v.Tx))
+		return versioned(inventory.Passwords(ctx, v.Tx))
 	},
 	compared:   func(e schema.MeshPassword) map[string]string { return map[string]string{"user": e.User} },
 	references: func(e *schema.MeshPassword) []*string { return []*string{&e.From} },

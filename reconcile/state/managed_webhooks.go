@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/events"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -12,7 +12,7 @@ var webhooks = managedList[schema.MeshWebhook]{
 	kind: "webhook", readAction: api.WebhookList.Action, name: schema.MeshWebhook.ID,
 	field: func(d *document) *[]schema.MeshWebhook { return &d.Webhooks },
 	read: func(ctx context.Context, v *view) ([]storedEntry[schema.MeshWebhook], error) {
-		return versioned(ports.EventsOf(v.Context).Webhooks(ctx, v.Tx))
+		return versioned(events.Webhooks(ctx, v.Tx))
 	},
 	compared:   fieldsExcept[schema.MeshWebhook]("name", "url-from", "token-from", "secret-from"),
 	references: func(e *schema.MeshWebhook) []*string { return []*string{&e.URLFrom, &e.TokenFrom, &e.SecretFrom} },

@@ -58,9 +58,9 @@ func withoutModules[E any](entries []E, modules map[string]bool, moduleOf func(E
 	return slices.DeleteFunc(slices.Clone(entries), func(entry E) bool { return modules[moduleOf(entry)] })
 }
 
-// EntriesByModule implements [ports.State].
-func (port) EntriesByModule(file *parent.MeshFile) (map[string]string, error) {
-	d, err := decodeMeshFile((*builds.MeshFile)(file))
+// EntriesByModule returns, for each module that a mesh.json names, a text that changes with its entries and their encrypted values.
+func EntriesByModule(file *builds.MeshFile) (map[string]string, error) {
+	d, err := decodeMeshFile(file)
 	if err != nil {
 		return nil, err
 	}
@@ -108,8 +108,9 @@ func (port) EntriesByModule(file *parent.MeshFile) (map[string]string, error) {
 	return texts, nil
 }
 
-// Unapplied implements [ports.State].
-func (port) Unapplied(ctx context.Context, c *extension.Context, isCommitOf func(module, commit string) bool) (map[string]bool, error) {
+// Unapplied returns the modules whose entries in the watched mesh.json have changed since it was last applied. A removal counts only if
+// isCommitOf is set and accepts the file's last change for its module, because nobody may ever prune it.
+func Unapplied(ctx context.Context, c *extension.Context, isCommitOf func(module, commit string) bool) (map[string]bool, error) {
 	file, err := builds.ReadMeshFile(ctx, c.Store)
 	if err != nil {
 		return nil, err

@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -27,7 +26,6 @@ func Extension() extension.Extension {
 		Migrations: extension.Migrations(migrations, "state"),
 		Catalog:    extension.Catalog{Actions: []string{api.StateExportAll.Action, api.StateApply.Action}},
 		SelfCheck:  checkWatchedMeshJSON,
-		Parts:      []extension.Part{port{}.part()},
 		API: func(*extension.Context) []extension.Method {
 			return []extension.Method{
 				extension.Handle(api.StateExportAll, extension.Options{}, func(ctx context.Context, c *extension.MethodContext, _ api.None) (api.StateExportOut, error) {
@@ -80,7 +78,7 @@ func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in
 		if out, err = applyMeshJSON(ctx, c, desired, in, false); err != nil {
 			return err
 		}
-		return ports.MissingError(out)
+		return MissingError(out)
 	}
 	if around := desired.part.AroundApply; around != nil {
 		err = around(c.Tx, apply)

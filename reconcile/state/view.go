@@ -9,7 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -46,10 +46,10 @@ func readView(ctx context.Context, c *extension.MethodContext) (*view, error) {
 	if err := c.Tx.QueryRow(ctx, `SELECT jsonb_object_agg(module, true) FROM mesh.manifests`).Scan(&v.built); err != nil {
 		return nil, fmt.Errorf("list the built modules: %w", err)
 	}
-	if _, v.hasBackupTarget, err = ports.DataBackupsOf(c.Context).Policy(ctx, c.Tx); err != nil {
+	if _, v.hasBackupTarget, err = c.DataBackups.Policy(ctx, c.Tx); err != nil {
 		return nil, err
 	}
-	if v.callerGroups, err = ports.IAMOf(c.Context).GroupsOf(ctx, c.Tx, c.Caller.Name); err != nil {
+	if v.callerGroups, err = iam.GroupsOf(ctx, c.Tx, c.Caller.Name); err != nil {
 		return nil, err
 	}
 	v.mayApply, err = v.allows(ctx, api.StateApply.Action, "")

@@ -6,9 +6,14 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/reconcile/backup"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/events"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/access/signin"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
 // finder gets objects from the extensions that own them, and selects those of one operator.
@@ -40,7 +45,7 @@ func (f finder) searchAudit(ctx context.Context, sql string, args ...any) ([]mat
 }
 
 func (f finder) invitations(ctx context.Context) (found []match, _ error) {
-	nodes, err := ports.InventoryOf(f.Context).InvitedNodes(ctx, f.Tx, f.operator)
+	nodes, err := inventory.InvitedNodes(ctx, f.Tx, f.operator)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +66,7 @@ SELECT name, '{}'::text[] FROM issued UNION SELECT unnest($2::text[]), '{}'`, in
 
 // operatorGrants omits the operators whose tokens are listed.
 func (f finder) operatorGrants(ctx context.Context) ([]match, error) {
-	grants, err := ports.IAMOf(f.Context).OperatorGrantsBy(ctx, f.Tx, f.operator)
+	grants, err := iam.OperatorGrantsBy(ctx, f.Tx, f.operator)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +76,7 @@ WHERE name NOT IN (SELECT name FROM issued)`, grants)
 }
 
 func (f finder) groupGrants(ctx context.Context) (found []match, _ error) {
-	grants, err := ports.IAMOf(f.Context).GroupGrantsBy(ctx, f.Tx, f.operator)
+	grants, err := iam.GroupGrantsBy(ctx, f.Tx, f.operator)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +89,7 @@ func (f finder) groupGrants(ctx context.Context) (found []match, _ error) {
 var urlAuthority = regexp.MustCompile(`://([^/?#]*)`)
 
 func (f finder) webhooks(ctx context.Context) (found []match, _ error) {
-	webhooks, err := ports.EventsOf(f.Context).WebhooksAddedBy(ctx, f.Tx, f.operator)
+	webhooks, err := events.WebhooksAddedBy(ctx, f.Tx, f.operator)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +104,7 @@ func (f finder) webhooks(ctx context.Context) (found []match, _ error) {
 }
 
 func (f finder) ownVariables(ctx context.Context) ([]match, error) {
-	variables, err := ports.SecretsOf(f.Context).Variables(ctx, f.Tx)
+	variables, err := secrets.Variables(ctx, f.Tx)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +114,7 @@ SELECT owner, array_agg(name ORDER BY name) FROM jsonb_to_recordset($2) v(owner 
 
 // knownVariables counts each secret value that is older than a call, because the audit log names the module but not the variable.
 func (f finder) knownVariables(ctx context.Context) ([]match, error) {
-	variables, err := ports.SecretsOf(f.Context).Variables(ctx, f.Tx)
+	variables, err := secrets.Variables(ctx, f.Tx)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +132,7 @@ WHERE method IN ('secrets/give', 'tunnels/exec', 'resources/exec', 'tunnels/copy
 }
 
 func (f finder) buildSecrets(ctx context.Context) (found []match, _ error) {
-	names, err := ports.BuildsOf(f.Context).BuildSecretsSetBy(ctx, f.Tx, f.operator)
+	names, err := builds.BuildSecretsSetBy(ctx, f.Tx, f.operator)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +145,7 @@ func (f finder) buildSecrets(ctx context.Context) (found []match, _ error) {
 // repositorySecrets takes a secret to be from the last call that started before it was stored, because the audit log does not name
 // the repository.
 func (f finder) repositorySecrets(ctx context.Context) ([]match, error) {
-	secrets, err := ports.BuildsOf(f.Context).RepositorySecrets(ctx, f.Tx)
+	secrets, err := builds.RepositorySecrets(ctx, f.Tx)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +156,7 @@ WHERE $1 = (SELECT caller FROM mesh.audit_records
 }
 
 func (f finder) registryLogins(ctx context.Context) ([]match, error) {
-	users, err := ports.BuildsOf(f.Context).RegistryUsers(ctx, f.Tx)
+	users, err := builds.RegistryUsers(ctx, f.Tx)
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +168,7 @@ WHERE $1 = (SELECT caller FROM mesh.audit_records
 
 // routePasswords counts each password of a module, because the audit log names the module but not the route, and nothing for previews.
 func (f finder) routePasswords(ctx context.Context) ([]match, error) {
-	passwords, _, err := ports.InventoryOf(f.Context).Passwords(ctx, f.Tx)
+	passwords, _, err := inventory.Passwords(ctx, f.Tx)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +180,7 @@ WHERE caller = $1 AND method = 'routes/protect' AND outcome = 'DONE' GROUP BY ta
 }
 
 func (f finder) databaseLogins(ctx context.Context) ([]match, error) {
-	provisions, err := ports.InventoryOf(f.Context).DatabaseProvisions(ctx, f.Tx)
+	provisions, err := inventory.DatabaseProvisions(ctx, f.Tx)
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +191,7 @@ WHERE method = 'tunnels/database' GROUP BY module, provision`, provisions)
 }
 
 func (f finder) recoveryKey(ctx context.Context) (found []match, _ error) {
-	creator, err := ports.BackupOf(f.Context).RecoveryKeyCreator(ctx, f.Tx)
+	creator, err := backup.RecoveryKeyCreator(ctx, f.Tx)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
+	"github.com/mesh-control/mesh/reconcile/iam"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -43,7 +43,7 @@ func reviewGrant(ctx context.Context, c *extension.MethodContext, grant api.Gran
 
 // reviewUnlimited says nothing about a role that can grant roles, whose power is its purpose.
 func reviewUnlimited(ctx context.Context, c *extension.MethodContext, name string) (out api.GrantReviewOut, _ error) {
-	role, err := ports.IAMOf(c.Context).Role(ctx, c.Tx, name)
+	role, err := iam.FindRole(ctx, c.Tx, name)
 	if err != nil {
 		return out, err
 	}

@@ -62,7 +62,7 @@ func Extension(config Config) extension.Extension {
 		Requires:     []string{"inventory", "secrets", "commands", "jobs", "releases", "backup"},
 		Migrations:   extension.Migrations(migrationFiles, "data-backups"),
 		CommandKinds: append([]command.Kind{command.ErasePoint, datagate.Confirm, command.MeasureData}, command.BackupKinds...),
-		Parts:        []extension.Part{port{}.part()},
+		Gives:        extension.Ports{DataBackups: s},
 		API:          s.apiMethods,
 		Catalog:      extension.Catalog{Actions: []string{api.BackupTargetSet.Action, api.BackupStart.Action, api.BackupRestore.Action}},
 		Reconcilers: []extension.Reconciler{

@@ -209,7 +209,7 @@ func (m *mesh) extensions() []extension.Extension {
 
 // operationsExtension composes declarations beside a running step, which can change assignments and then wait for a worker.
 func (m *mesh) operationsExtension() extension.Extension {
-	e := storedoperations.Extension(Points{&m.config})
+	e := storedoperations.Extension(Points{&m.config}, nil) // no test promotes a build
 	advance := e.Reconcilers[0].Run
 	e.Reconcilers[0].Run = func(ctx context.Context, run *extension.Run, key string) (string, error) {
 		var worker sync.WaitGroup

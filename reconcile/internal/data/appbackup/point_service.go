@@ -72,7 +72,7 @@ func (points Points) Start(ctx context.Context, c *extension.Context, tx pgx.Tx,
 	}
 	if in.Removal { // the module has left its nodes, so its history is complete
 		s := service{Config: *points.Config}
-		if err := s.captureHistory(ctx, c, tx, in.Module, r.ID); err != nil {
+		if err := s.captureHistory(ctx, tx, in.Module, r.ID); err != nil {
 			return "", err
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -23,7 +22,7 @@ import (
 const lostRevision = -1
 
 // captureHistory adds a module's releases to the version of its removal's restore point. They thus expire and are erased with it.
-func (s *service) captureHistory(ctx context.Context, c *extension.Context, tx pgx.Tx, module, id string) error {
+func (s *service) captureHistory(ctx context.Context, tx pgx.Tx, module, id string) error {
 	record, err := s.readVersion(ctx, tx, module, id)
 	if err != nil {
 		return err
@@ -41,7 +40,7 @@ func (s *service) captureHistory(ctx context.Context, c *extension.Context, tx p
 		return err
 	}
 	for _, revision := range revisionsByLastUse(history) {
-		config, err := ports.SecretsOf(c).ExportConfig(ctx, tx, module, revision)
+		config, err := s.Secrets.ExportConfig(ctx, tx, module, revision)
 		if _, isLost := errors.AsType[*api.Error](err); isLost {
 			continue
 		}

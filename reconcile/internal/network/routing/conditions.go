@@ -17,7 +17,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routeconditions"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -180,9 +179,9 @@ func removeConditions(ctx context.Context, c *extension.MethodContext, in api.Ro
 	return out, inventory.InvalidateRouted(ctx, c.Context, c.Tx)
 }
 
-// guardConditions must follow every change that adds a condition, or sets or removes a password; see [ports.Inventory].
-func guardConditions(ctx context.Context, c *extension.Context, tx pgx.Tx, putHash func(id string, hash []byte) error) error {
-	ids, err := ports.InventoryOf(c).GuardConditions(ctx, tx)
+// guardConditions must follow every change that adds a condition, or sets or removes a password; see [inventory.GuardConditions].
+func guardConditions(ctx context.Context, tx pgx.Tx, putHash func(id string, hash []byte) error) error {
+	ids, err := inventory.GuardConditions(ctx, tx)
 	if err != nil {
 		return err
 	}

@@ -46,7 +46,7 @@ func protectRoutes(ctx context.Context, c *extension.MethodContext, in api.Route
 		}
 		ids = append(ids, out.ID)
 	}
-	if err := guardConditions(ctx, c.Context, c.Tx, hashWriter(ctx, c.Context, c.Tx)); err != nil {
+	if err := guardConditions(ctx, c.Tx, hashWriter(ctx, c.Context, c.Tx)); err != nil {
 		return out, err
 	}
 	mesh, err := inventory.MeshOf(ctx, c.Tx, "")
@@ -88,7 +88,7 @@ func unprotectRoutes(ctx context.Context, c *extension.MethodContext, in api.Rou
 	if err != nil {
 		return out, err
 	}
-	if err := guardConditions(ctx, c.Context, c.Tx, hashWriter(ctx, c.Context, c.Tx)); err != nil {
+	if err := guardConditions(ctx, c.Tx, hashWriter(ctx, c.Context, c.Tx)); err != nil {
 		return out, err
 	}
 	out.Pending, err = modulesLosing(ctx, c.Tx, ids)
@@ -120,7 +120,7 @@ func prune(ctx context.Context, c *extension.Context, tx pgx.Tx, limits extensio
 			return false, err
 		}
 	}
-	if err := guardConditions(ctx, c, tx, hashWriter(ctx, c, tx)); err != nil {
+	if err := guardConditions(ctx, tx, hashWriter(ctx, c, tx)); err != nil {
 		return false, err
 	}
 	return pruneCertificates(ctx, c, tx, limits)

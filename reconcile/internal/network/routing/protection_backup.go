@@ -71,7 +71,7 @@ func ImportProtections(ctx context.Context, c *extension.Context, store *secrets
 	if err := importConditions(ctx, tx, record.Conditions); err != nil {
 		return err
 	}
-	if err := guardConditions(ctx, c, tx, putHash); err != nil {
+	if err := guardConditions(ctx, tx, putHash); err != nil {
 		return err
 	}
 	return enqueueSync(ctx, c, tx)

@@ -8,9 +8,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/internal/release/removal"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/state"
 )
 
 // revision identifies the deploy of a commit. The commit may have been skipped before production had a preview's module.
@@ -42,7 +42,7 @@ func deployCommit(ctx context.Context, tried attempts, s source) (builds bool, _
 	}
 	op, err := startDeploy(ctx, tried, s, "new commit "+api.Short(s.Commit))
 	switch {
-	case errors.Is(err, ports.ErrUnapplied):
+	case errors.Is(err, state.ErrUnapplied):
 		if next, err = tried.gate.wait(ctx, s.Module, next); err != nil {
 			return false, err
 		}

@@ -3,8 +3,8 @@ package environments
 import (
 	"context"
 
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 )
 
 // pausePromoted deactivates the sources of promoted modules, which have no new commit for as long as the promotion lasts.
@@ -12,7 +12,7 @@ func pausePromoted(ctx context.Context, run *extension.Run, sources []source) er
 	if len(sources) == 0 {
 		return nil
 	}
-	promoted, err := ports.BuildsOf(run.Context).Promoted(ctx, run.Store)
+	promoted, err := builds.Promoted(ctx, run.Store)
 	if err != nil {
 		return err
 	}

@@ -13,9 +13,9 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/state"
 )
 
 // reviewTimeout ends a deploy whose client was lost before it confirmed the plan.
@@ -205,12 +205,12 @@ func checkEntriesApplied(ctx context.Context, r *runner) error {
 	if r.requester.Caller.Extension == "" || len(r.Builds) == 0 {
 		return nil
 	}
-	unapplied, err := ports.StateOf(r.Context).Unapplied(ctx, r.Context, nil)
+	unapplied, err := state.Unapplied(ctx, r.Context, nil)
 	if err != nil {
 		return err
 	}
 	if unapplied[r.Module] {
-		return ports.ErrUnapplied
+		return state.ErrUnapplied
 	}
 	return nil
 }

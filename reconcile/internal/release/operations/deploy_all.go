@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 )
 
 // deployAll reads a commit, builds its modules, applies its mesh.json, and pushes the modules that these concern.
@@ -40,7 +40,7 @@ type hold struct {
 func (s *service) deployAllMethod() extension.Method {
 	options := extension.Options{Validate: extension.Valid(validateDeployAll)} // a commit can affect any module
 	return extension.Handle(api.OperationDeployAll, options, func(ctx context.Context, c *extension.MethodContext, in api.DeployAllIn) (api.Operation, error) {
-		url, err := ports.BuildsOf(c.Context).SelectRepository(ctx, c.Tx, in.Repository)
+		url, err := builds.SelectRepository(ctx, c.Tx, in.Repository)
 		if err != nil {
 			return api.Operation{}, err
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/parent"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/state"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -231,7 +231,7 @@ func (a *commitApplier) applyPart(
 	if err != nil {
 		return plan, err
 	}
-	if err := ports.MissingError(plan); err != nil {
+	if err := state.MissingError(plan); err != nil {
 		return plan, err
 	}
 	changes := effectiveChanges(plan, prune)

@@ -16,9 +16,8 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/refread"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
-	"github.com/mesh-control/mesh/reconcile/internal/parent"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/internal/release/refplan"
+	"github.com/mesh-control/mesh/reconcile/state"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -57,7 +56,7 @@ func (c *commitReader) read(ctx context.Context, r commitRun) error {
 		return err
 	}
 	if found {
-		return c.fingerprint(ports.StateOf(r.Context))
+		return c.fingerprint()
 	}
 	if err := c.poll(ctx, r); err != nil {
 		return err
@@ -66,7 +65,7 @@ func (c *commitReader) read(ctx context.Context, r commitRun) error {
 		return err
 	}
 	if found {
-		return c.fingerprint(ports.StateOf(r.Context))
+		return c.fingerprint()
 	}
 	return c.requestEarlier(ctx, r)
 }
@@ -74,7 +73,7 @@ func (c *commitReader) read(ctx context.Context, r commitRun) error {
 // readHead reports whether the commit is the one that the catalogue has recorded.
 func (c *commitReader) readHead(ctx context.Context, r commitRun) (bool, error) {
 	in := r.Request
-	sources, isHead, err := ports.BuildsOf(r.Context).HeadSources(ctx, r.Store, in.Repository, in.Commit)
+	sources, isHead, err := builds.HeadSources(ctx, r.Store, in.Repository, in.Commit)
 	if err != nil {
 		return false, err
 	}
@@ -178,7 +177,7 @@ func (c *commitReader) awaitEarlier(ctx context.Context, r commitRun) error {
 	if err := c.takeEarlier(ctx, r, *result); err != nil {
 		return err
 	}
-	return c.fingerprint(ports.StateOf(r.Context))
+	return c.fingerprint()
 }
 
 func (c *commitReader) takeEarlier(ctx context.Context, r commitRun, result refread.Result) error {
@@ -208,11 +207,11 @@ func (c *commitReader) takeEarlier(ctx context.Context, r commitRun, result refr
 	return nil
 }
 
-func (c *commitReader) fingerprint(state ports.State) error {
+func (c *commitReader) fingerprint() error {
 	texts := map[string]string{}
 	if c.MeshFile != nil {
 		var err error
-		if texts, err = readEntries(state, c.MeshFile); err != nil {
+		if texts, err = readEntries(c.MeshFile); err != nil {
 			return err
 		}
 	}
@@ -226,10 +225,10 @@ func (c *commitReader) fingerprint(state ports.State) error {
 	return nil
 }
 
-func readEntries(state ports.State, file *builds.MeshFile) (map[string]string, error) {
+func readEntries(file *builds.MeshFile) (map[string]string, error) {
 	problem := file.Error
 	if problem == "" {
-		texts, err := state.EntriesByModule((*parent.MeshFile)(file))
+		texts, err := state.EntriesByModule(file)
 		refusal, refused := errors.AsType[*api.Error](err)
 		if !refused {
 			return texts, err

@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/state"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -71,7 +71,7 @@ func (p *commitPush) compareWithNewer(ctx context.Context, r commitRun) error {
 		return nil
 	}
 	if r.Contents.MeshFile != nil { // other commands have released the newer commit, and may have left its mesh.json out
-		unapplied, err := ports.StateOf(r.Context).Unapplied(ctx, r.Context, nil)
+		unapplied, err := state.Unapplied(ctx, r.Context, nil)
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/broadcast"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
 )
@@ -49,6 +50,7 @@ var kinds = map[api.OperationKind]kind{
 type service struct {
 	ext     *extension.Context
 	points  restorepoint.Service
+	builds  *builds.Builds
 	changed broadcast.Signal // this controller has changed an operation
 
 	mu    sync.Mutex
@@ -56,8 +58,8 @@ type service struct {
 }
 
 // Extension returns the extension to register with the controller.
-func Extension(points restorepoint.Service) extension.Extension {
-	s := &service{points: points, waits: map[string]bool{}}
+func Extension(points restorepoint.Service, b *builds.Builds) extension.Extension {
+	s := &service{points: points, builds: b, waits: map[string]bool{}}
 	return extension.Extension{
 		Name:       "operations",
 		Requires:   []string{"releases", "removal", "tenancy"},

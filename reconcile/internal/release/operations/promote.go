@@ -10,7 +10,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/delivery"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/internal/release/refplan"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -95,7 +94,7 @@ func (d *deploy) draftPromotion(ctx context.Context, r *runner, module api.Modul
 	if err != nil {
 		return nil, err
 	}
-	if err := ports.BuildsOf(r.Context).CheckPromotion(ctx, r.Store, r.Module, promotion); err != nil {
+	if err := r.service.builds.CheckPromotion(ctx, r.Store, r.Module, promotion); err != nil {
 		return nil, err
 	}
 	moves, err := d.movesKeptImage(ctx, r, promotion.Manifest)

@@ -18,7 +18,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -61,7 +60,7 @@ func (p planner) plan(ctx context.Context, c *extension.MethodContext, in api.Re
 	if err != nil {
 		return out, err
 	}
-	url, err := ports.BuildsOf(c.Context).SelectRepository(ctx, c.Store, in.Repository)
+	url, err := builds.SelectRepository(ctx, c.Store, in.Repository)
 	if err != nil {
 		return out, err
 	}

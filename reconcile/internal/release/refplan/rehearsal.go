@@ -11,7 +11,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/state"
 	"github.com/mesh-control/mesh/schema"
@@ -83,7 +82,7 @@ func (r *rehearsal) buildSources(ctx context.Context, statuses []api.ModuleStatu
 			r.out.Estimated = append(r.out.Estimated, name)
 		}
 		if previous.Module == "" {
-			if err := ports.BuildsOf(r.c.Context).RehearseRenames(ctx, r.c.Tx, manifest, r.ref.Removed); err != nil {
+			if err := builds.RehearseRenames(ctx, r.c.Tx, manifest, r.ref.Removed); err != nil {
 				return err
 			}
 		}

@@ -9,13 +9,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// port implements the interface Events of reconcile/internal/ports. This package imports only what a plugin can, so it does not name it.
-type port struct{}
-
-func (p port) part() extension.Part { return extension.Driver("mesh/events", "1", p) }
-
 // Webhooks returns all webhooks. A version changes with the secrets of the webhook at its index.
-func (port) Webhooks(ctx context.Context, q extension.Queryer) (webhooks []schema.MeshWebhook, versions []string, _ error) {
+func Webhooks(ctx context.Context, q extension.Queryer) (webhooks []schema.MeshWebhook, versions []string, _ error) {
 	err := q.QueryRow(ctx, `
 SELECT jsonb_agg(to_jsonb(e) - 'version'), array_agg(version::text) FROM (
   SELECT id AS name, format, types, options->'user' AS "user", options->'from' AS sender, options->'to' AS "to", options->'repository' AS repository,
@@ -27,7 +22,7 @@ SELECT jsonb_agg(to_jsonb(e) - 'version'), array_agg(version::text) FROM (
 }
 
 // WebhooksAddedBy returns the sorted webhooks of the operator. Each has only its ID, format and URL.
-func (port) WebhooksAddedBy(ctx context.Context, q extension.Queryer, operator string) (webhooks []api.Webhook, _ error) {
+func WebhooksAddedBy(ctx context.Context, q extension.Queryer, operator string) (webhooks []api.Webhook, _ error) {
 	err := q.QueryRow(ctx, `
 SELECT jsonb_agg(jsonb_build_object('id', id, 'format', format, 'url', url) ORDER BY id) FROM mesh.webhooks WHERE created_by = $1`, operator).Scan(&webhooks)
 	if err != nil {

@@ -9,18 +9,8 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// port implements the interface IAM of reconcile/internal/ports. This package imports only what a plugin can, so it does not name it.
-type port struct{}
-
-func (p port) part() extension.Part { return extension.Driver("mesh/iam", "1", p) }
-
-// Role returns a built-in or custom role.
-func (port) Role(ctx context.Context, q extension.Queryer, name string) (api.Role, error) {
-	return findRole(ctx, q, name)
-}
-
 // Roles returns the custom roles.
-func (port) Roles(ctx context.Context, q extension.Queryer) (roles []schema.MeshRole, _ error) {
+func Roles(ctx context.Context, q extension.Queryer) (roles []schema.MeshRole, _ error) {
 	err := q.QueryRow(ctx, `SELECT jsonb_agg(e) FROM (SELECT name, summary, actions FROM mesh.roles) e`).Scan(&roles)
 	if err != nil {
 		return nil, fmt.Errorf("list the roles: %w", err)
@@ -29,7 +19,7 @@ func (port) Roles(ctx context.Context, q extension.Queryer) (roles []schema.Mesh
 }
 
 // GroupRoles returns the roles of the identity provider's groups.
-func (port) GroupRoles(ctx context.Context, q extension.Queryer) (groups []schema.MeshGroup, _ error) {
+func GroupRoles(ctx context.Context, q extension.Queryer) (groups []schema.MeshGroup, _ error) {
 	err := q.QueryRow(ctx, `
 SELECT jsonb_agg(e) FROM (SELECT group_name AS "group", role, scope AS "on" FROM mesh.group_grants) e`).Scan(&groups)
 	if err != nil {
@@ -39,7 +29,7 @@ SELECT jsonb_agg(e) FROM (SELECT group_name AS "group", role, scope AS "on" FROM
 }
 
 // Operators omits the installer's operator, which has permissions without a role, and the members of groups.
-func (port) Operators(ctx context.Context, q extension.Queryer) (operators []schema.MeshOperator, _ error) {
+func Operators(ctx context.Context, q extension.Queryer) (operators []schema.MeshOperator, _ error) {
 	err := q.QueryRow(ctx, `
 SELECT jsonb_agg(e) FROM (
   SELECT name, ARRAY(SELECT jsonb_build_object('role', role, 'on', scope) FROM mesh.grants WHERE operator = name ORDER BY role, scope) AS roles
@@ -51,7 +41,7 @@ SELECT jsonb_agg(e) FROM (
 }
 
 // GroupsOf returns the operator's groups at the identity provider.
-func (port) GroupsOf(ctx context.Context, q extension.Queryer, operator string) (groups []string, _ error) {
+func GroupsOf(ctx context.Context, q extension.Queryer, operator string) (groups []string, _ error) {
 	err := q.QueryRow(ctx, `SELECT (SELECT groups FROM mesh.group_members WHERE operator = $1)`, operator).Scan(&groups)
 	if err != nil {
 		return nil, fmt.Errorf("read the operator's groups: %w", err)
@@ -60,7 +50,7 @@ func (port) GroupsOf(ctx context.Context, q extension.Queryer, operator string) 
 }
 
 // OperatorGrantsBy returns the sorted roles that the operator has granted to others, except members of groups.
-func (port) OperatorGrantsBy(ctx context.Context, q extension.Queryer, operator string) (grants []api.OperatorGrantIn, _ error) {
+func OperatorGrantsBy(ctx context.Context, q extension.Queryer, operator string) (grants []api.OperatorGrantIn, _ error) {
 	err := q.QueryRow(ctx, `
 SELECT jsonb_agg(jsonb_build_object('name', operator, 'role', role, 'scope', scope) ORDER BY operator, role, scope) FROM mesh.grants
 WHERE granted_by = $1 AND operator <> $1 AND operator NOT IN (SELECT operator FROM mesh.group_members)`, operator).Scan(&grants)
@@ -71,7 +61,7 @@ WHERE granted_by = $1 AND operator <> $1 AND operator NOT IN (SELECT operator FR
 }
 
 // GroupGrantsBy returns the sorted roles that the operator has granted to groups.
-func (port) GroupGrantsBy(ctx context.Context, q extension.Queryer, operator string) (grants []api.GroupMapping, _ error) {
+func GroupGrantsBy(ctx context.Context, q extension.Queryer, operator string) (grants []api.GroupMapping, _ error) {
 	err := q.QueryRow(ctx, `
 SELECT jsonb_agg(jsonb_build_object('group', group_name, 'role', role, 'scope', scope) ORDER BY group_name, role, scope) FROM mesh.group_grants
 WHERE granted_by = $1`, operator).Scan(&grants)

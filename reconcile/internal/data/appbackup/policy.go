@@ -6,18 +6,10 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/ports"
 )
 
-// port implements [ports.DataBackups].
-type port struct{}
-
-func (p port) part() extension.Part {
-	return extension.Driver[ports.DataBackups]("mesh/data-backups", "1", p)
-}
-
-// Policy implements [ports.DataBackups].
-func (port) Policy(ctx context.Context, q extension.Queryer) (policy api.BackupPolicy, hasTarget bool, _ error) {
+// Policy implements [extension.DataBackups].
+func (*service) Policy(ctx context.Context, q extension.Queryer) (policy api.BackupPolicy, hasTarget bool, _ error) {
 	err := q.QueryRow(ctx, `
 SELECT coalesce((SELECT policy FROM mesh.backup_settings), jsonb_build_object('exclude', ARRAY(SELECT pattern FROM mesh.backup_exemptions))),
   EXISTS (SELECT FROM mesh.backup_settings)`).Scan(&policy, &hasTarget)
