@@ -83,8 +83,11 @@
 // migrated. Down migrations would lose data and would have to work at the worst moment, so there are none. Instead:
 //
 //   - A migration only adds tables, indexes and columns with defaults. It may replace an index that enforces nothing.
-//   - A later migration may remove something that the previous release no longer uses. It must say so with
-//     "-- contracts: WHAT, unused since OWNER/NNNN_…". A test enforces this.
+//   - To change or drop something that the previous release uses, raise schema.Protocol, and make the first line
+//     "-- phase: finishing". The migration then waits until the controller's upgrade has succeeded on all of its nodes, after which
+//     a rollback is refused. A test enforces this.
+//   - With "-- phase: repeated", it also runs at each start until then. That suits an idempotent rewrite of rows that the new
+//     release must never see, and that the previous one writes again after a rollback.
 //   - A released migration is never edited. Its checksum covers comments too.
 //   - Queries name their columns, and a controller ignores ledger entries that it does not know.
 //

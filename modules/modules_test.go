@@ -17,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -51,6 +52,15 @@ func parseModules(t *testing.T, folders ...string) map[string]*schema.Module {
 func TestEveryModuleParses(t *testing.T) {
 	t.Parallel()
 	parseModules(t, ".", "../examples")
+}
+
+func TestControllerDeclaresItsProtocol(t *testing.T) {
+	t.Parallel()
+	server := parseModules(t, ".")["controller"].Resources[0]
+	server.ID = "controller/" + server.ID
+	if got := compose.ControllerProtocol([]schema.Resource{server}); got != schema.Protocol {
+		t.Errorf("MESH_PROTOCOL in controller/module.json = %d, want %d", got, schema.Protocol)
+	}
 }
 
 func TestBuilderIsOrdinaryModule(t *testing.T) {

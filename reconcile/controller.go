@@ -51,6 +51,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/release/refplan"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/release/removal"
+	"github.com/mesh-control/mesh/reconcile/internal/release/window"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/reconcile/quorum"
@@ -185,7 +186,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(points), c.monitoring.Extension(),
 			sandboxes.Extension(), baremetal.Extension(), config.loadedPlugins().Extension(),
 			removal.Extension(), operations.Extension(points, buildsExt), exposure.Extension(), c.signIn.Extension(),
-			departure.Extension(), grantreview.Extension(),
+			departure.Extension(), grantreview.Extension(), window.Extension(func() []store.Migration { return c.Host.Migrations() }),
 			keychange.Extension(keychange.Config{Delivery: deliveryExt, ReissueBuilder: buildsExt.ReissueBuilder}),
 			audit.New(config.DeclarationKey),
 		}),

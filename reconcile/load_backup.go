@@ -33,7 +33,7 @@ func knownMigrations() (map[string][]store.Migration, error) {
 	return map[string][]store.Migration{extension.Schema: host.Migrations(), catalogue.Schema: catalogue.Migrations()}, nil
 }
 
-// Migrate applies the migrations that a controller applies at startup.
+// Migrate applies all of the controller's migrations, including the finishing ones.
 func Migrate(ctx context.Context, pool *store.Pool) error {
 	known, err := knownMigrations()
 	if err != nil {

@@ -67,17 +67,13 @@ ALTER TABLE mesh.declarations ADD COLUMN later int`}}
 var breakingDDL = regexp.MustCompile(`(?i)\b(DROP (TABLE|COLUMN|FUNCTION|VIEW)|RENAME (TO|COLUMN)|ALTER (COLUMN )?\w+ (SET DATA )?TYPE|SET NOT NULL|` +
 	`ADD COLUMN (IF NOT EXISTS )?\w+ [^,;]*NOT NULL(?:[^,;]*(?:DEFAULT|GENERATED))?)`)
 
-// contractNote matches the SQL comment that justifies removing a table or column in a migration: "--
-// contracts: <object>, unused since <earlier migration>".
-var contractNote = regexp.MustCompile(`(?m)^-- contracts: .+, unused since [a-z-]+/\d{4}_`)
-
 // Migrations must stay compatible with the previous release, which may run during an upgrade or after a
 // rollback.
 func TestMigrationsOnlyExpand(t *testing.T) {
 	t.Parallel()
 	if !breaksPreviousRelease("ALTER TABLE t DROP COLUMN c") || !breaksPreviousRelease("ALTER TABLE t ADD COLUMN c text NOT NULL") ||
 		breaksPreviousRelease("ALTER TABLE t ADD COLUMN c text NOT NULL DEFAULT ''") ||
-		breaksPreviousRelease("-- contracts: column c, unused since core/0010_outbox\nALTER TABLE t DROP COLUMN c") {
+		breaksPreviousRelease("-- phase: finishing\nALTER TABLE t DROP COLUMN c") {
 		t.Error("breaksPreviousRelease misclassifies a known example")
 	}
 	checked := 0
@@ -104,7 +100,7 @@ func TestMigrationsOnlyExpand(t *testing.T) {
 func breaksPreviousRelease(text string) bool {
 	for _, found := range breakingDDL.FindAllString(text, -1) {
 		if found = strings.ToUpper(found); !strings.Contains(found, "DEFAULT") && !strings.Contains(found, "GENERATED") {
-			return !contractNote.MatchString(text)
+			return !strings.HasPrefix(text, "-- phase: finishing\n")
 		}
 	}
 	return false

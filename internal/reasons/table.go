@@ -110,6 +110,7 @@ var Builds = Group{
 			"mesh build builder, then mesh deploy builder --no-build; after a rollback of the controller, mesh rollback builder"},
 		{"PlatformUnavailable", "no connected builder can run the build's steps for the platform of one of the module's nodes",
 			"install qemu-user-static on a builder's node, or add a builder of that platform; then mesh build MODULE"},
+		{"ControllerOutdated", "the controller is from an earlier release, which can no longer use the database", "restore a backup with that release's mesh-genesis"},
 		{"NotAllowed", "the module's environment lacks a permission, or was removed", "change module.json, or run mesh env allow"},
 		{"BuildSecretMissing", "the artifact names a build secret that its repository does not have", "mesh repo secret set URL NAME"},
 		{"BuildOutOfMemory", "a step exceeded the builder's memory limit", "raise the builder's memory setting"},

@@ -81,9 +81,38 @@ func (m Migration) Checksum() string {
 	return hex.EncodeToString(sum[:])
 }
 
+// isFinishing reports whether the migration must wait until the previous release can no longer return.
+func (m Migration) isFinishing() bool { return strings.HasPrefix(m.SQL, "-- phase: finishing\n") }
+
+// isRepeated reports whether the migration must run now, and again after each time that the previous release has run.
+func (m Migration) isRepeated() bool { return strings.HasPrefix(m.SQL, "-- phase: repeated\n") }
+
 // Migrate applies pending migrations in order, each in its own transaction. Applied migrations are recorded
 // in <schema>.mesh_migrations. The schema is created if needed. An advisory lock makes concurrent calls safe.
 func Migrate(ctx context.Context, pool *Pool, schema string, migrations []Migration) error {
+	return migrate(ctx, pool, schema, migrations, false)
+}
+
+// Expand is [Migrate] for a database that the previous release may use again. It skips the finishing migrations, and applies
+// the repeated ones without recording them. [Finish] completes both.
+func Expand(ctx context.Context, pool *Pool, schema string, migrations []Migration) error {
+	return migrate(ctx, pool, schema, migrations, true)
+}
+
+// Finish applies the migrations that [Expand] has left pending, in the caller's transaction.
+func Finish(ctx context.Context, tx pgx.Tx, schema string, migrations []Migration) error {
+	for _, m := range migrations {
+		if !m.isFinishing() && !m.isRepeated() {
+			continue
+		}
+		if err := applyMigration(ctx, tx, schema, m, true); err != nil {
+			return fmt.Errorf("apply migration %s: %w", m.Name, err)
+		}
+	}
+	return nil
+}
+
+func migrate(ctx context.Context, pool *Pool, schema string, migrations []Migration, mayRollBack bool) error {
 	if err := CheckMigrations(migrations); err != nil {
 		return err
 	}
@@ -98,7 +127,11 @@ func Migrate(ctx context.Context, pool *Pool, schema string, migrations []Migrat
 		if done[m.Name] == m.Checksum() {
 			continue // already applied; checking needs no lock, because mesh_migrations is append-only
 		}
-		if err := applyMigrationWithRetries(ctx, pool, schema, m); err != nil {
+		if mayRollBack && m.isFinishing() {
+			continue
+		}
+		record := !mayRollBack || !m.isRepeated()
+		if err := applyMigrationWithRetries(ctx, pool, schema, m, record); err != nil {
 			return fmt.Errorf("apply migration %s: %w", m.Name, err)
 		}
 	}
@@ -175,40 +208,40 @@ const maxMigrationAttempts = 5
 
 // applyMigrationWithRetries retries after a deadlock. During an upgrade, a running controller may lock the
 // migration's tables in another order.
-func applyMigrationWithRetries(ctx context.Context, pool *Pool, schema string, m Migration) error {
-	return RetryTx(maxMigrationAttempts, func() error { return applyMigration(ctx, pool, schema, m) })
+func applyMigrationWithRetries(ctx context.Context, pool *Pool, schema string, m Migration, record bool) error {
+	return RetryTx(maxMigrationAttempts, func() error {
+		return pool.Tx(ctx, func(tx pgx.Tx) error { return applyMigration(ctx, tx, schema, m, record) })
+	})
 }
 
-func applyMigration(ctx context.Context, pool *Pool, schema string, m Migration) error {
-	return pool.Tx(ctx, func(tx pgx.Tx) error {
-		if err := lockMigrations(ctx, tx, schema); err != nil {
-			return err
-		}
-		s := quoteIdentifier(schema)
-		var known string
-		err := tx.QueryRow(ctx, `SELECT checksum FROM `+s+`.mesh_migrations WHERE name = $1`, m.Name).Scan(&known)
-		switch {
-		case err == nil && known == m.Checksum():
-			return nil
-		case err == nil:
-			return errors.New("migration was changed after it was applied; add a new migration with the next number instead")
-		case !errors.Is(err, pgx.ErrNoRows):
-			return err
-		}
-		if _, err := tx.Exec(ctx, `SET LOCAL search_path TO `+s+`, public`); err != nil {
-			return err
-		}
-		if m.Func != nil {
-			err = m.Func(ctx, tx)
-		} else {
-			_, err = tx.Exec(ctx, m.SQL)
-		}
-		if err != nil {
-			return err
-		}
-		_, err = tx.Exec(ctx, `INSERT INTO `+s+`.mesh_migrations (name, checksum) VALUES ($1, $2)`, m.Name, m.Checksum())
+func applyMigration(ctx context.Context, tx pgx.Tx, schema string, m Migration, record bool) error {
+	if err := lockMigrations(ctx, tx, schema); err != nil {
 		return err
-	})
+	}
+	s := quoteIdentifier(schema)
+	var known string
+	err := tx.QueryRow(ctx, `SELECT checksum FROM `+s+`.mesh_migrations WHERE name = $1`, m.Name).Scan(&known)
+	switch {
+	case err == nil && known == m.Checksum():
+		return nil
+	case err == nil:
+		return errors.New("migration was changed after it was applied; add a new migration with the next number instead")
+	case !errors.Is(err, pgx.ErrNoRows):
+		return err
+	}
+	if _, err := tx.Exec(ctx, `SET LOCAL search_path TO `+s+`, public`); err != nil {
+		return err
+	}
+	if m.Func != nil {
+		err = m.Func(ctx, tx)
+	} else {
+		_, err = tx.Exec(ctx, m.SQL)
+	}
+	if err != nil || !record {
+		return err
+	}
+	_, err = tx.Exec(ctx, `INSERT INTO `+s+`.mesh_migrations (name, checksum) VALUES ($1, $2)`, m.Name, m.Checksum())
+	return err
 }
 
 func quoteIdentifier(name string) string { return pgx.Identifier{name}.Sanitize() }

@@ -108,6 +108,31 @@ func TestMigrateUsesOneTransactionPerMigration(t *testing.T) {
 	}
 }
 
+func TestExpandLeavesTheLaterPhasesToFinish(t *testing.T) {
+	t.Parallel()
+	pool := openTestPool(t)
+	migrations := []store.Migration{
+		{Name: "a/0001_table", SQL: "CREATE TABLE runs (n int); INSERT INTO runs VALUES (0)"},
+		{Name: "a/0002_finishing", SQL: "-- phase: finishing\nUPDATE runs SET n = n + 100"},
+		{Name: "a/0003_repeated", SQL: "-- phase: repeated\nUPDATE runs SET n = n + 1"},
+	}
+	expand := func() error { return store.Expand(t.Context(), pool, "mesh", migrations) }
+	finish := func() error {
+		return pool.Tx(t.Context(), func(tx pgx.Tx) error { return store.Finish(t.Context(), tx, "mesh", migrations) })
+	}
+	for i, step := range []struct {
+		run  func() error
+		want int
+	}{{expand, 1}, {expand, 2}, {finish, 103}, {expand, 103}, {finish, 103}} {
+		if err := step.run(); err != nil {
+			t.Fatal(err)
+		}
+		if got := queryInt(t, pool, `SELECT n FROM mesh.runs`); got != step.want {
+			t.Errorf("after step %d: n = %d, want %d", i+1, got, step.want)
+		}
+	}
+}
+
 func TestMigrationsTableIsAppendOnly(t *testing.T) {
 	t.Parallel()
 	pool := openTestPool(t)

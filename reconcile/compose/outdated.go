@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
@@ -38,6 +39,29 @@ func (c *composer) checkHostCurrent(placed Placed, resources []schema.Resource) 
 	}
 	refusal := HostOutdatedError(c.node.Name)
 	return []api.Blocked{{Module: module, Reason: refusal.Reason, Message: refusal.Message, Remedy: refusal.Remedy}}
+}
+
+// ControllerProtocol returns the [schema.Protocol] that the controller among the resources declares, or 0 if it has none.
+func ControllerProtocol(resources []schema.Resource) int {
+	for _, resource := range resources {
+		if resource.ID == "controller/server" {
+			protocol, _ := strconv.Atoi(resource.Env["MESH_PROTOCOL"]) // anything but a number counts as none
+			return protocol
+		}
+	}
+	return 0
+}
+
+// checkControllerCurrent holds back a controller of an earlier release once the finishing migrations have run.
+func (c *composer) checkControllerCurrent(module string, resources []schema.Resource) []api.Blocked {
+	if module != "controller" || ControllerProtocol(resources) >= c.input.Mesh.ControllerProtocol {
+		return nil
+	}
+	return []api.Blocked{{
+		Module: module, Reason: ControllerOutdated,
+		Message: "this controller is from an earlier release, which can no longer use the database",
+		Remedy:  "restore the backup from before the upgrade with that release's mesh-genesis restore",
+	}}
 }
 
 // encodeModule returns the resources that a module would declare, by ID. It omits their order, which depends on the other modules.

@@ -257,7 +257,7 @@ func (h *Host) Initialize(ctx context.Context) error {
 	if err := h.checkMethodActions(); err != nil {
 		return err
 	}
-	if err := store.Migrate(ctx, h.config.Store, Schema, h.migrations); err != nil {
+	if err := store.Expand(ctx, h.config.Store, Schema, h.migrations); err != nil {
 		return err
 	}
 	if _, err := h.clock.syncWithDatabase(ctx, h.config.Store); err != nil {

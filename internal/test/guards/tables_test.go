@@ -51,6 +51,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/internal/machines/baremetal", "commands mesh_tenant_states"},
 	{"reconcile/registries", "registries"},
 	{"reconcile/internal/release/releases", ""},
+	{"reconcile/internal/release/window", "releases"},
 	{"reconcile/backup", "drained_assignments reservations standing_declarations"},
 	{"reconcile/internal/data/appbackup/recovery", "releases"},
 	{"reconcile/internal/data/appbackup", "commands data_generations module_holds node_health releases stopped_modules"},

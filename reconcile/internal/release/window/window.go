@@ -1,0 +1,94 @@
+// Package window ends the time in which the previous release's controller can return. It does so once every node of the controller runs
+// this release and is healthy. The finishing migrations then run, and composition refuses a controller of a lower protocol.
+package window
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/compose"
+	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
+	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
+)
+
+const (
+	workKind     = "window.close"
+	workKey      = "controller"
+	module       = "controller"
+	pollInterval = time.Second
+)
+
+// Extension returns the extension for the controller to register. migrations lists those of all extensions.
+func Extension(migrations func() []store.Migration) extension.Extension {
+	run := func(ctx context.Context, run *extension.Run, _ string) (string, error) {
+		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error { return closeOrRequeue(ctx, run.Context, tx, migrations()) })
+	}
+	return extension.Extension{
+		Name: "rollback-window", Requires: []string{"inventory", "delivery", "releases"},
+		Reconcilers: []extension.Reconciler{{Name: workKind, Run: run}},
+		Start: func(ctx context.Context, c *extension.Context) error {
+			return c.Transact(ctx, func(tx pgx.Tx) error { return c.Work.Enqueue(ctx, tx, workKind, workKey, time.Time{}) })
+		},
+	}
+}
+
+func closeOrRequeue(ctx context.Context, c *extension.Context, tx pgx.Tx, migrations []store.Migration) error {
+	if err := inventory.LockAssignments(ctx, tx); err != nil { // no rollback can start now
+		return err
+	}
+	versions, err := replicas.Versions(ctx, tx, module)
+	if err != nil {
+		return err
+	}
+	nodes := slices.Collect(maps.Keys(versions))
+	upgraded, err := isUpgraded(ctx, tx, nodes)
+	if err != nil {
+		return err
+	}
+	if !upgraded {
+		return c.Work.Enqueue(ctx, tx, workKind, workKey, c.Clock.Now().Add(pollInterval))
+	}
+	if err := store.Finish(ctx, tx, extension.Schema, migrations); err != nil {
+		return err
+	}
+	if len(nodes) == 0 { // the controller is no module, so it has no rollback to refuse
+		return nil
+	}
+	raised, err := inventory.RaiseControllerProtocol(ctx, tx, schema.Protocol)
+	if err != nil || !raised {
+		return err
+	}
+	return inventory.InvalidateAll(ctx, c, tx)
+}
+
+// isUpgraded reports whether the controller has no unfinished release, and runs this protocol on all of its nodes.
+func isUpgraded(ctx context.Context, tx pgx.Tx, names []string) (bool, error) {
+	releasing, err := store.Value[bool](ctx, tx, "look for a release of the controller",
+		`SELECT EXISTS (SELECT FROM mesh.releases WHERE finished_at IS NULL AND $1 = ANY(locks))`, module)
+	if err != nil || releasing {
+		return false, err
+	}
+	nodes, err := replicas.ReadNodes(ctx, tx, names)
+	if err != nil {
+		return false, err
+	}
+	for name, node := range nodes {
+		outcome, _ := node.Outcome(module, node.ChangedIn[module])
+		if outcome != "applied" || !node.Serves(module) {
+			return false, nil
+		}
+		pushed, err := delivery.LastPushed(ctx, tx, name)
+		if err != nil || compose.ControllerProtocol(pushed.Resources) < schema.Protocol {
+			return false, err
+		}
+	}
+	return true, nil
+}
