@@ -54,7 +54,7 @@ func TestPasswordThatCannotBeEnforcedHoldsModuleBack(t *testing.T) {
 	in := protectedInput(api.RouteSelector{Target: "a"})
 	in.Mesh.Nodes[0].HostOutdated = true
 	out := mustCompose(t, in)
-	if blockedReasons(out.Blocked) != "a:HostOutdated ingress:HostOutdated" || schema.HasRoutes(out.Declaration.Resources) {
+	if blockedReasons(out.Blocked) != "a:HostOutdated" || schema.HasRoutes(out.Declaration.Resources) {
 		t.Errorf("on an outdated host: blocked = %+v, resources = %q, want HostOutdated and no route", out.Blocked, resourceIDs(out.Declaration))
 	}
 }

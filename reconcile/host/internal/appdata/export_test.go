@@ -31,7 +31,8 @@ func TestExportHoldsNoLockWhileItsClientReads(t *testing.T) {
 	header := make([]byte, 5)
 	_, err := io.ReadFull(dump, header)
 	n.must(err)
-	n.sql("slow", `BEGIN; LOCK TABLE orders NOWAIT; COMMIT`)
+	// The server releases pg_dump's locks just after it has exited, and autovacuum yields only to a request that waits.
+	n.sql("slow", `BEGIN; SET LOCAL lock_timeout = '30s'; LOCK TABLE orders; COMMIT`)
 	size, err := io.Copy(io.Discard, dump)
 	if n.must(err); string(header) != "PGDMP" || size < 500_000 {
 		t.Errorf("the dump starts with %q and has %d bytes, want PGDMP and all rows", header, size)
