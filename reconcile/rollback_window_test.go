@@ -36,11 +36,11 @@ func TestPreviousControllerCanReturnUntilTheNewOneIsHealthy(t *testing.T) {
 	report := func(phase string) {
 		node.Report(func(r *schema.Report) {
 			reconciletest.Applied(r, last)
-			r.Resources = []schema.ResourceStatus{{ID: "controller/server", Phase: phase}}
+			r.Resources = []schema.ResourceStatus{{ID: "controller/server", Type: "container", Phase: phase}}
 		})
 	}
 	finished := func() bool {
-		done, err := store.Value[bool](t.Context(), m.Pool, "look for the table", `SELECT to_regclass('finished') IS NOT NULL OR to_regclass('mesh.finished') IS NOT NULL`)
+		done, err := store.Value[bool](t.Context(), m.Pool, "look for the table", `SELECT to_regclass('mesh.finished') IS NOT NULL`)
 		failOn(t, err)
 		return done
 	}

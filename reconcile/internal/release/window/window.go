@@ -20,16 +20,19 @@ import (
 )
 
 const (
-	workKind     = "window.close"
-	workKey      = "controller"
-	module       = "controller"
-	pollInterval = time.Second
+	workKind = "window.close"
+	workKey  = "controller"
+	module   = "controller"
 )
 
 // Extension returns the extension for the controller to register. migrations lists those of all extensions.
 func Extension(migrations func() []store.Migration) extension.Extension {
-	run := func(ctx context.Context, run *extension.Run, _ string) (string, error) {
-		return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error { return closeOrRequeue(ctx, run.Context, tx, migrations()) })
+	run := func(ctx context.Context, run *extension.Run, _ string) (outcome string, err error) {
+		err = run.Tx(ctx, func(tx pgx.Tx) (err error) {
+			outcome, err = closeIfUpgraded(ctx, run.Context, tx, migrations())
+			return err
+		})
+		return outcome, err
 	}
 	return extension.Extension{
 		Name: "rollback-window", Requires: []string{"inventory", "delivery", "releases"},
@@ -40,33 +43,30 @@ func Extension(migrations func() []store.Migration) extension.Extension {
 	}
 }
 
-func closeOrRequeue(ctx context.Context, c *extension.Context, tx pgx.Tx, migrations []store.Migration) error {
+func closeIfUpgraded(ctx context.Context, c *extension.Context, tx pgx.Tx, migrations []store.Migration) (outcome string, _ error) {
 	if err := inventory.LockAssignments(ctx, tx); err != nil { // no rollback can start now
-		return err
+		return "", err
 	}
 	versions, err := replicas.Versions(ctx, tx, module)
 	if err != nil {
-		return err
+		return "", err
 	}
 	nodes := slices.Collect(maps.Keys(versions))
 	upgraded, err := isUpgraded(ctx, tx, nodes)
-	if err != nil {
-		return err
-	}
-	if !upgraded {
-		return c.Work.Enqueue(ctx, tx, workKind, workKey, c.Clock.Now().Add(pollInterval))
+	if err != nil || !upgraded {
+		return extension.SyncAgain, err
 	}
 	if err := store.Finish(ctx, tx, extension.Schema, migrations); err != nil {
-		return err
+		return "", err
 	}
 	if len(nodes) == 0 { // the controller is no module, so it has no rollback to refuse
-		return nil
+		return extension.Done, nil
 	}
 	raised, err := inventory.RaiseControllerProtocol(ctx, tx, schema.Protocol)
 	if err != nil || !raised {
-		return err
+		return extension.Done, err
 	}
-	return inventory.InvalidateAll(ctx, c, tx)
+	return extension.Done, inventory.InvalidateAll(ctx, c, tx)
 }
 
 // isUpgraded reports whether the controller has no unfinished release, and runs this protocol on all of its nodes.
