@@ -20,9 +20,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// stalledInterval is the time between passes while every node waits for something else.
-const stalledInterval = 15 * time.Second
-
 // reconnectTimeout is how long after the controller's start a silent node counts as updating. The switch stops the controller and
 // restarts the broker, so every node has been silent, and a client that stopped waiting then would leave modules with revoked logins.
 const reconnectTimeout = 2 * time.Minute
@@ -44,7 +41,7 @@ type pass struct {
 	drafts   map[string]delivery.Draft
 }
 
-func (config Config) updateNodes(ctx context.Context, run *extension.Run, key string) (string, error) {
+func (config Config) updateNodes(ctx context.Context, run *extension.Run, _ string) (string, error) {
 	p := &pass{Config: config, c: run.Context, drafts: map[string]delivery.Draft{}}
 	if err := p.read(ctx, run.Store); err != nil {
 		return "", err
@@ -55,21 +52,11 @@ func (config Config) updateNodes(ctx context.Context, run *extension.Run, key st
 	if err := p.readSections(ctx); err != nil {
 		return "", err
 	}
-	outcome := extension.Done
-	err := run.Tx(ctx, func(tx pgx.Tx) error {
-		if err := p.advance(ctx, tx); err != nil {
-			return err
-		}
-		if slices.ContainsFunc(p.activeNodes(), func(node string) bool { return p.updates[node].Obstacle == "" }) {
-			outcome = extension.SyncAgain
-			return nil
-		}
-		return run.Work.Enqueue(ctx, tx, inventory.NewKeysWork, key, run.Clock.Now().Add(stalledInterval))
-	})
+	err := run.Tx(ctx, func(tx pgx.Tx) error { return p.advance(ctx, tx) })
 	if errors.Is(err, errPushedMeanwhile) {
-		return extension.SyncAgain, nil
+		err = nil
 	}
-	return outcome, err
+	return extension.SyncAgain, err
 }
 
 func (p *pass) read(ctx context.Context, q extension.Queryer) (err error) {
