@@ -156,13 +156,17 @@ func changedPaths(t *targetDir, synced syncedFingerprints, sourceSums map[string
 		if slices.Equal(synced[name], []string{sourceSums[name]}) {
 			continue
 		}
+		isRollback := slices.Contains(past.Earlier[name], sourceSums[name])
+		if isRollback && t.isObstructed(name, changed) {
+			continue
+		}
 		switch current, err := fingerprint(t.Root, name); {
 		case err != nil:
 			return nil, err
 		case current == sourceSums[name]:
 		case current == absent, slices.Contains(synced[name], current):
 			changed = append(changed, name)
-		case slices.Contains(past.Earlier[name], sourceSums[name]): // a rollback
+		case isRollback:
 		case sourceSums[name] != absent && len(synced) > 0:
 			conflicts = append(conflicts, name)
 		}

@@ -6,8 +6,10 @@ import (
 	"syscall"
 )
 
-// maxEarlierVersions bounds the history of each path.
-const maxEarlierVersions = 200
+const (
+	maxEarlierVersions = 200    // bounds the history of each path
+	maxRemovedPaths    = 20_000 // bounds the paths that the history has and the source lacks
+)
 
 // history lets Sync recognise its own earlier files after a restore, which replaces the directory with that of a backup. They would
 // otherwise count as the container's changes: the old code would serve, and the next edit would conflict with it.
@@ -58,10 +60,20 @@ func (h *history) recogniseRestored(target *targetDir, synced syncedFingerprints
 	return nil
 }
 
-// addReplaced adds the versions that a sync to sourceSums replaces, and drops the paths that the source no longer has.
+// addReplaced adds the versions that a sync to sourceSums replaces or removes. A rollback brings a removed file back, which the
+// container may have recreated by then.
 func (h *history) addReplaced(synced syncedFingerprints, sourceSums map[string]string) {
 	next := map[string][]string{}
-	for name, sum := range sourceSums {
+	for name, earlier := range h.Earlier {
+		if sourceSums[name] == absent {
+			next[name] = earlier
+		}
+	}
+	if len(next) > maxRemovedPaths {
+		clear(next)
+	}
+	for _, name := range allPaths(synced, sourceSums) {
+		sum := sourceSums[name]
 		replaced := synced[name]
 		if replaced == nil && len(synced) > 0 {
 			replaced = []string{absent}

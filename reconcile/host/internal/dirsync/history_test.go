@@ -1,7 +1,9 @@
 package dirsync
 
 import (
+	"maps"
 	"os"
+	"path/filepath"
 	"testing"
 )
 
@@ -52,5 +54,36 @@ func TestRollbackKeepsAFileThatTheContainerHasChanged(t *testing.T) {
 	assertTree(t, to, tree{"code": "1", "settings": "edited"})
 	if err := Sync(writeTree(t, t.TempDir(), tree{"code": "3", "settings": "3"}), to); err == nil {
 		t.Error("Sync of a new version = nil, want a conflict")
+	}
+}
+
+func TestRollbackKeepsAFileThatTheContainerHasRecreated(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ first, second, written tree }{
+		"removed by the later version": {first: tree{"settings": "1"}, written: tree{"settings": "own"}},
+		"deleted by the container":     {first: tree{"settings": "1"}, second: tree{"settings": "2"}, written: tree{"settings": "own"}},
+		"file for a removed directory": {first: tree{"cache/a/b": "1"}, written: tree{"cache": "own"}},
+		"file for a changed directory": {first: tree{"cache/a/b": "1"}, second: tree{"cache/a/b": "2"}, written: tree{"cache": "own"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			to := t.TempDir()
+			sync := func(code string, others tree) {
+				t.Helper()
+				from := writeTree(t, t.TempDir(), tree{"code": code})
+				must(t, Sync(writeTree(t, from, others), to))
+			}
+			sync("1", c.first)
+			sync("2", c.second)
+			sync("3", c.second)
+			for file := range c.written {
+				must(t, os.RemoveAll(filepath.Join(to, file)))
+			}
+			writeTree(t, to, c.written)
+
+			sync("1", c.first)
+			want := tree{"code": "1"}
+			maps.Copy(want, c.written)
+			assertTree(t, to, want)
+		})
 	}
 }

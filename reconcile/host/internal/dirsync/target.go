@@ -42,6 +42,22 @@ func (t *targetDir) isEmpty() bool {
 	return err == nil && len(entries) == 0
 }
 
+// isObstructed reports whether a parent of a path has become a file, or a link that leads to no directory in the target. It ignores
+// the parents in changed, a sorted list of the paths that will be replaced.
+func (t *targetDir) isObstructed(name string, changed []string) bool {
+	obstructed := false
+	for parent := path.Dir(name); parent != "."; parent = path.Dir(parent) {
+		if _, isReplaced := slices.BinarySearch(changed, parent); isReplaced {
+			return false
+		}
+		if _, err := t.Lstat(parent); err == nil {
+			info, err := t.Stat(parent)
+			obstructed = obstructed || err != nil || !info.IsDir()
+		}
+	}
+	return obstructed
+}
+
 // applyChanges writes or removes each of the given paths so that the target matches source. Parent
 // directories must precede their children in paths. sourceSums maps each path in source to its fingerprint.
 func (t *targetDir) applyChanges(source *os.Root, paths []string, sourceSums map[string]string) error {
