@@ -89,9 +89,10 @@ func (t directoryHandover) linkIntoNested(ctx context.Context, outer schema.Moun
 				return err
 			}
 		}
-		// A rollback returns to mounts that were linked before, and a restore has no predecessor. Neither may be refused.
+		// Neither a rollback nor a restore, which has no predecessor, may be refused.
 		isFirstMerge := wroteToOuter && !nested.IsLinked() && t.isMounted(nested.Inner)
-		conflicts, err := nested.Link(isFirstMerge)
+		isRollback := t.plan.restoring || t.plan.release.returnsTo(t.w)
+		conflicts, err := nested.Link(isFirstMerge && !isRollback)
 		if err != nil {
 			return err
 		}
