@@ -99,7 +99,7 @@ func (s *pathSharing) share(ctx context.Context, volume string) error {
 			t.w.ID, owner, kept, copies.Original(t.w.ID)))
 	}
 	if len(linked) > 0 {
-		t.w.Mounts = append(slices.Clone(t.w.Mounts), schema.Mount{Volume: volume, Target: v.WorkerTarget()})
+		t.w.Mounts = append(slices.Clone(t.w.Mounts), schema.Mount{Volume: volume, Target: v.WorkerTarget(), ReadOnly: access.ReadOnly})
 		s.links[v] = linked
 		t.linked = append(t.linked, linked...)
 	}

@@ -82,14 +82,16 @@ func TestLongWorkerSharesAKeptFileOnEachEngine(t *testing.T) {
 		deploy("2")
 		assertEqual(t, "warning", n.host.Report(t.Context()).ModuleWarning("m"), "")
 		n.execApp("m/web", "write", file+"=,web")
-		n.execApp("m/worker", "write", file+"=,worker")
-		n.assertBothRead("first,web,worker", file)
+		var out strings.Builder
+		_, _ = n.engine.Run(t.Context(), n.inspectContainer("m/worker").ID, []string{"/app", "write", file + "=,worker"}, nil, &out, &out)
+		assertContains(t, "output of the worker's write", out.String(), "read-only file system")
+		n.assertBothRead("first,web", file)
 
 		check(t, n.host.CopyCarriedFiles(t.Context(), n.inspectContainer("m/web")))
 		deploy("3")
 		n.mustApply()
 		deploy("3")
-		n.assertBothRead("first,web,worker", file)
+		n.assertBothRead("first,web", file)
 
 		t.Log("a rename over the owner's link loses nothing")
 		n.execApp("m/web", "replace", file, "renamed")

@@ -15,7 +15,7 @@
 // are in the volume too. If the application replaces the link with a file, that file is carried.
 //
 // A worker mounts a volume that its owner mounts. Of a carried one it gets only links, because its copies would overwrite the
-// owner's. A single file that workers share is therefore linked like a database, in the owner too.
+// owner's. A single file that workers share is therefore linked like a database, in the owner too. Workers can only read it.
 //
 // A start-up may edit a file of the image, such as a page that gets an address. [Volume.Store] records that, and
 // [Volume.Compare] lets a new image's version win. Without a record, the volume's version wins.

@@ -29,9 +29,11 @@ func isWorkerLink(h *tar.Header) bool {
 
 // Sharing describes what a worker can see of a carried volume.
 type Sharing struct {
-	Linked    []string // the paths of the SQLite names or of the kept file, which need no copy
+	Linked    []string // the paths of the SQLite databases or of the kept file, which need no copy
 	HasCopies bool     // the owner has copies of other files
 	IsFile    bool     // the kept path is no directory
+	// ReadOnly is set for a file that is no SQLite database. The owner may replace it by a rename, which would undo a worker's writes.
+	ReadOnly bool
 }
 
 // FindSharing lists the volume's files that a worker can link to. If owner is not nil, it omits those of which that container
@@ -55,6 +57,7 @@ func (v Volume) FindSharing(owner *engine.Layer) (Sharing, error) {
 		}
 		if header, _ := mountdata.ReadHeader(stored.root, name); options.links(v, target, h, header) {
 			s.Linked = append(s.Linked, target)
+			s.ReadOnly = !mountdata.IsSQLite(header)
 		} else {
 			s.HasCopies = true
 		}
