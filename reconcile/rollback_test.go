@@ -207,3 +207,65 @@ func TestRapidPushesConvergeOnNewest(t *testing.T) {
 	}
 	waitUntil(t, "the newest version runs", func() bool { return m.nodeModule("n1", "web").Running == manifestDigest("web", "9") })
 }
+
+func TestNodeRollbackLeavesAModuleWithTheProviderOfItsData(t *testing.T) {
+	for name, c := range map[string]struct {
+		isStateless  bool
+		firstBinding map[string]string
+		addsProvider bool // the second provider is assigned after the first push
+	}{
+		"earlier binding":           {firstBinding: map[string]string{"postgresql": "postgres@n1"}},
+		"provider added later":      {addsProvider: true},
+		"stateless providers":       {isStateless: true, firstBinding: map[string]string{"postgresql": "postgres@n1"}},
+		"stateless one added later": {isStateless: true, addsProvider: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMesh(t)
+			n := m.addNode("n1")
+			n.consumeDeclarations()
+			for module, port := range map[string]int{"postgres": 5432, "other": 5433} {
+				m.recordBuilds(newManifest(module, "1", func(manifest *schema.Manifest) {
+					grants := "/srv/" + module + "/grants"
+					manifest.Provides = []schema.Provision{{Name: "postgresql", Scope: "mesh", Port: port, Grants: grants}}
+					if !c.isStateless {
+						manifest.Resources = append(manifest.Resources,
+							schema.Resource{ID: "data", Type: schema.TypeDirectory, Path: "/srv/" + module + "/data"},
+							schema.Resource{ID: "receipts", Type: schema.TypeDirectory, Path: schema.ReceiptsDirectory(grants)})
+					}
+				}))
+			}
+			receive := func(pushed api.NodePush) schema.Declaration {
+				return n.waitForDeclarationAfter(schema.Declaration{Generation: pushed.Generation - 1})
+			}
+			push := func(version string, bindings map[string]string) int64 {
+				shop := newManifest("shop", version, func(manifest *schema.Manifest) {
+					manifest.Requires = []schema.Requirement{{Name: "postgresql"}}
+					manifest.Secrets = map[string]string{"postgresql": "/etc/shop/db.json"}
+					manifest.Resources[0].Env = map[string]string{"VERSION": version, "PORT": "${provision.postgresql.port}"}
+				})
+				m.recordBuilds(shop)
+				mustCall(m, api.AssignmentAdd, api.AssignIn{Module: "shop", Node: "n1", Bindings: bindings})
+				d := receive(m.planAndPush("n1"))
+				n.reportApplied(d)
+				return d.Generation
+			}
+			m.assign("postgres", "n1")
+			if !c.addsProvider {
+				m.assign("other", "n1")
+			}
+			first := push("1", c.firstBinding)
+			m.assign("other", "n1")
+			if !c.isStateless {
+				mustCall(m, api.DatabaseUse, api.DatabaseUseIn{Module: "shop", Provider: "other@n1", Empty: true})
+			}
+			push("2", map[string]string{"postgresql": "other@n1"})
+
+			plan := mustCall(m, api.DeliveryRollbackPlan, api.RollbackIn{Node: "n1", To: first})
+			pushed := mustCall(m, api.DeliveryRollback, api.RollbackIn{Node: "n1", To: first, Hash: plan.Plan.Hash})
+			env := findResource(t, receive(pushed.Nodes[0]), "shop/run").Env
+			if env["VERSION"] != "1" || env["PORT"] != "5433" {
+				t.Errorf("environment = %v, want version 1 with port 5433", env)
+			}
+		})
+	}
+}

@@ -2,19 +2,25 @@ package inventory
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // Restore replaces a node's assignments during a rollback, and recomputes the affected declarations. The
 // manifests argument maps each module to the digest of the version to restore. If that is not the module's
 // newest version, the module stays pinned to it until its source changes.
+//
+// Data is not rolled back, so modules keep their providers, and a provider that is in use stays on the node.
 func Restore(ctx context.Context, c *extension.MethodContext, node string, assignments []api.Assignment, manifests map[string]string) error {
 	if err := LockAssignments(ctx, c.Tx); err != nil {
 		return err
@@ -26,17 +32,21 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(assignments, func(a api.Assignment) bool { return a.Module == RegistryModule }) {
+	assignments, err = withPresentBindings(ctx, c.Tx, node, assignments)
+	if err != nil {
+		return err
+	}
+	kept, err := listKeptModules(ctx, c.Tx, node, assignments) // deleting their assignments would release their devices
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(kept, RegistryModule) {
 		if err := deleteRegistryRecord(ctx, c.Context, c.Tx, node); err != nil {
 			return err
 		}
 	}
 	if err := scheduleRecomposeOfNodeAndConsumers(ctx, c.Context, c.Tx, node); err != nil {
 		return err
-	}
-	kept := make([]string, len(assignments)) // modules whose assignments must not be deleted, because that would release their devices
-	for i, a := range assignments {
-		kept[i] = a.Module
 	}
 	removed, err := store.Rows(ctx, c.Tx, pgx.RowTo[string], "roll back assignments on node "+node,
 		`DELETE FROM mesh.assignments WHERE node = $1 AND module <> ALL($2) RETURNING module`, node, kept)
@@ -68,6 +78,67 @@ func Restore(ctx context.Context, c *extension.MethodContext, node string, assig
 		}
 	}
 	return scheduleRecomposeOfNodeAndConsumers(ctx, c.Context, c.Tx, node)
+}
+
+// withPresentBindings returns a node's earlier assignments with the bindings that lead to their modules' data.
+func withPresentBindings(ctx context.Context, q Queryer, node string, earlier []api.Assignment) ([]api.Assignment, error) {
+	current, err := AssignmentsOf(ctx, q, node)
+	if err != nil {
+		return nil, err
+	}
+	var mesh compose.Mesh
+	if err := LoadDatabases(ctx, q, &mesh); err != nil {
+		return nil, err
+	}
+	restored := slices.Clone(earlier)
+	for i, a := range earlier {
+		present := a.Bindings
+		if j := slices.IndexFunc(current, func(other api.Assignment) bool { return other.Module == a.Module }); j >= 0 {
+			present = current[j].Bindings
+		}
+		restored[i].Bindings = mergeBindings(a.Bindings, present, mesh.Databases[a.Module])
+	}
+	return restored, nil
+}
+
+// mergeBindings prefers the present bindings. A provision with a database stays bound only to a provider that has one, because
+// without a binding the module gets the provider with its data.
+func mergeBindings(earlier, present map[string]string, databases []compose.Database) map[string]string {
+	merged := map[string]string{}
+	maps.Copy(merged, earlier)
+	maps.Copy(merged, present)
+	for _, d := range databases {
+		delete(merged, d.Provision)
+	}
+	for _, d := range databases {
+		provider, node, _ := strings.Cut(present[d.Provision], "@")
+		if provider == d.Provider && (node == d.Node || d.Node == dbcluster.AllMembers) {
+			merged[d.Provision] = present[d.Provision]
+		}
+	}
+	return merged
+}
+
+// listKeptModules returns the modules of a node's restored assignments, and its providers that they or other nodes' modules use.
+func listKeptModules(ctx context.Context, q Queryer, node string, restored []api.Assignment) ([]string, error) {
+	modules := []string{}
+	for _, a := range restored {
+		modules = append(modules, a.Module)
+	}
+	providers, err := store.Rows(ctx, q, pgx.RowTo[string], "list the providers in use on node "+node, `
+SELECT provider FROM mesh.databases
+WHERE node = $1 AND (module = ANY($2) OR module IN (SELECT module FROM mesh.assignments WHERE node <> $1))`, node, modules)
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range restored {
+		for _, bound := range a.Bindings {
+			if provider, isLocal := strings.CutSuffix(bound, "@"+node); isLocal {
+				providers = append(providers, provider)
+			}
+		}
+	}
+	return append(modules, providers...), nil
 }
 
 // endRollback removes a module's rollback pins if the manifest that is about to become current has another source than the
