@@ -48,9 +48,8 @@ type Update struct {
 	Order splice.State
 	// Retry lists the modules that the host should try again if it has failed to apply them.
 	Retry []string
-	// Release is the ID of the release that makes the change. Push is set if the changed modules have no releases of their own.
+	// Release is the ID of the release that makes the change.
 	Release int64
-	Push    bool
 	// Partners lists the modules between which the same push passes host names.
 	Partners hostnames.Partners
 }
@@ -125,9 +124,6 @@ func (d *Delivery) signAndDeliver(ctx context.Context, c *extension.Context, tx 
 	})
 	if err != nil {
 		return nil, err
-	}
-	if update.Push {
-		update.Release = 0
 	}
 	sent := make(map[string]Pushed, len(all))
 	for i, r := range records {

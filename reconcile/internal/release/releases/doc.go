@@ -122,8 +122,5 @@
 //
 // waves.go is the only engine for waves. Package rollout starts such a push, and follows it.
 //
-// A push can replace the controller by an older one. That ends the push's own row, and finishes each part as a deploy. It cannot read
-// a part with many nodes (lazyState), and fails that with an alert.
-//
 // A rollback waits 20 seconds for a node that never confirmed the new version, and then continues without it.
 package releases

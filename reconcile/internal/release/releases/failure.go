@@ -90,7 +90,7 @@ func (r *runner) failForSibling(ctx context.Context, cause string) error {
 func (r *release) committed() bool {
 	return slices.ContainsFunc(r.Plan, func(s step) bool {
 		attempted := s.Generation > 0 || s.State == api.StepFailed
-		return attempted && (s.cleansUp() || s.Kind == api.StepPush || (s.Whole && r.Part.Whole))
+		return attempted && (s.cleansUp() || (s.Whole && r.Part.Whole))
 	})
 }
 
@@ -178,7 +178,7 @@ func (r *runner) reject(ctx context.Context) error {
 	return nil
 }
 
-// describeCancellation returns the failure of a cancelled release. Older controllers match its start.
+// describeCancellation returns the failure of a cancelled release.
 func describeCancellation(by string) string { return "cancelled by " + by }
 
 // cancel stops a release's job and rolls the release back. It has no effect on one that has finished or failed.

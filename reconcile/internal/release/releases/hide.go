@@ -26,7 +26,6 @@ func anonymousStep(s api.ReleaseStep) api.ReleaseStep {
 
 // limitRelease removes the details of other modules from a release.
 func limitRelease(scope extension.Scope, r *api.Release) {
-	inferCancellation(r)
 	if r.State == api.ReleaseSucceeded {
 		r.Warnings = append(r.Warnings, describeStranded(scope, r.Module, r.Consumers)...)
 	}
@@ -41,13 +40,6 @@ func limitRelease(scope extension.Scope, r *api.Release) {
 		}
 	}
 	limitSteps(scope, r.Steps)
-}
-
-// inferCancellation sets CancelledBy in a release that an older controller stored. No other code may interpret the message.
-func inferCancellation(r *api.Release) {
-	if rest, cancelled := strings.CutPrefix(r.Message, "cancelled by "); cancelled && r.CancelledBy == "" {
-		r.CancelledBy, _, _ = strings.Cut(rest, "\n")
-	}
 }
 
 // limitMessage returns the release's message, or a replacement if it may describe a module outside the scope.
@@ -107,8 +99,6 @@ func describeFailuresWithin(scope extension.Scope, r *api.Release) string {
 	}
 	return strings.Join(slices.Compact(lines), "\n")
 }
-
-// Do not reword these: older controllers hide a step in a release's message and warnings only in these forms.
 
 func describeProgress(s api.ReleaseStep) string { return "in progress: " + s.String() }
 

@@ -2,6 +2,7 @@ package releases
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -42,6 +43,9 @@ func TestLimitReleaseHidesOtherModulesInTheMessage(t *testing.T) {
 		},
 	} {
 		release := api.Release{Module: "shop", Kind: api.ReleaseDeploy, State: test.state, Steps: test.steps, Message: test.message}
+		if strings.HasPrefix(test.message, "cancelled") {
+			release.CancelledBy = "ops"
+		}
 		if limitRelease(extension.Scope{}, &release); release.Message != test.message {
 			t.Errorf("unlimited message = %q, want %q", release.Message, test.message)
 		}

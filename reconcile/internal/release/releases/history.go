@@ -28,7 +28,7 @@ func list(ctx context.Context, c *extension.MethodContext, in api.ReleaseListIn)
 	// Releases and pushes are merged, so both are read from their start. One more shows whether there is another page.
 	end := in.Offset + min(cmp.Or(max(in.Limit, 0), defaultListLimit), maxListLimit)
 	var all []api.Release
-	// An older controller's push that was sent is listed from its declarations, which have its outcome.
+	// A push that has succeeded is left out: its releases are listed, or its declarations if it has none.
 	err = c.Tx.QueryRow(ctx, `
 SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases r
   WHERE ($1 IN ('', module) OR $1 = ANY(locks) AND status->>'state' <> 'succeeded') AND (finished_at IS NULL OR NOT $2)
@@ -107,7 +107,7 @@ SELECT CASE WHEN $2 OR last.status->>'state' <> 'succeeded' THEN last.status ELS
 }
 
 // listPushes returns the declarations that changed a module's manifest without a release, one per node and newest first. They come from
-// an older controller's pushes, the installer, a recovery or the rollback of a node.
+// the installer, a recovery, the rollback of a node, or a push of an early release.
 func listPushes(ctx context.Context, q extension.Queryer, module string, limit int) ([]api.Release, error) {
 	scan := func(row pgx.CollectableRow) (api.Release, error) {
 		r := api.Release{Module: module, Kind: api.ReleasePush, Steps: []api.ReleaseStep{}}

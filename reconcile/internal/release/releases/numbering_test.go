@@ -1,7 +1,6 @@
 package releases_test
 
 import (
-	"os"
 	"slices"
 	"testing"
 
@@ -37,11 +36,9 @@ func TestReleasesAreNumberedForEachModule(t *testing.T) {
 	}
 
 	// Recreate the rows of an earlier release, and upgrade.
-	migration, err := os.ReadFile("migrations/0220_versions.sql")
-	l.check(err)
 	l.exec(`DROP FUNCTION mesh.number_release CASCADE; UPDATE mesh.releases SET status = status - 'version'`)
 	l.wantHistory("shop", "release 3 of shop", "release 1 of shop")
-	l.exec(string(migration))
+	l.migrate("migrations/0220_versions.sql")
 	l.wantHistory("shop", "shop v2", "shop v1")
 
 	rollback := api.ReleaseIn{Module: "shop", Kind: api.ReleaseRollback, ToVersion: 1}

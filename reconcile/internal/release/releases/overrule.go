@@ -126,6 +126,6 @@ func (r *release) prepareRollbackToWait(ahead []api.Release, namesTarget bool) e
 		}
 	}
 	r.Targets = nil
-	r.Requested = r.Manifest // an older controller then fails it, instead of releasing the newest build
+	r.Requested = r.Manifest // see [progress.Requested]
 	return nil
 }

@@ -87,7 +87,7 @@ func (r *release) requiresPoint() bool { return r.BackupSeconds > 0 }
 // mayLackPoint reports whether the release continues without a planned point. A push of whole nodes repairs a mesh, so it must not
 // depend on a working database, unless it runs a job there.
 func (r *release) mayLackPoint(point *plannedPoint) bool {
-	return !r.requiresPoint() && !point.Required && !point.BeforeJob && (r.Part.Whole || r.isOlderPush())
+	return !r.requiresPoint() && !point.Required && !point.BeforeJob && r.Part.Whole
 }
 
 // describeDeploy also returns the index of the first step that can change the module's data. It reads nothing for a stateless module.

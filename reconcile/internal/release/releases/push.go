@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 )
 
-// pushProgress is the state of an unfinished push. Its plan only records results, so that an older controller has nothing to send.
+// pushProgress is the state of an unfinished push. Its plan only records results.
 type pushProgress struct {
 	Whole bool `json:"whole,omitempty"` // see [api.PushIn.Whole]
 	// Requester must still have access when a later wave starts.
@@ -57,7 +57,7 @@ func newPushRunner(own *runner) *pushRunner {
 	return own.push
 }
 
-// loadPush sets r.push if r is a push or one of its releases. A release continues alone if an older controller has ended its push.
+// loadPush sets r.push if r is a push or one of its releases.
 func loadPush(ctx context.Context, r *runner) error {
 	own := r
 	if r.isPart() {
@@ -288,9 +288,6 @@ func (p *pushRunner) cancel(ctx context.Context, by string) error {
 
 // stopObserving ends the wait of some modules' releases for the whole nodes that have not reported yet.
 func (p *pushRunner) stopObserving(ctx context.Context, modules []string) error {
-	if p == nil { // an older controller has stored the push since
-		return nil
-	}
 	for _, module := range modules {
 		r := p.order.active[module]
 		if err := r.advance(ctx); err != nil {

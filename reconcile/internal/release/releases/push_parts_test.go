@@ -1,16 +1,11 @@
 package releases_test
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -271,31 +266,4 @@ func TestRollbackOverrulesAPushAndOneThatFollowsBeforeItsTurn(t *testing.T) {
 	l.finish(rollback, api.ReleaseSucceeded)
 	l.wantVersions("shop", "n1=1 n2=1 n3=1")
 	l.wantBehind()
-}
-
-// The progress is what the fourth release stores for a push that waits for its turn, or for its last step.
-func TestPushOfAnOlderControllerEnds(t *testing.T) {
-	l := newPushLab(t)
-	l.build("blog", "2")
-	l.plans("n1")
-	target, err := delivery.ReadComposed(t.Context(), l.Pool, "n1")
-	l.check(err)
-	for i, c := range []struct{ state, steps, want, versions string }{
-		{api.ReleaseQueued, `null`, api.ReleaseFailed, "n1=1 n2=1 n3=1"},
-		{api.ReleaseRunning, `[{"kind": "push", "node": "n1", "state": "pending", "optional": true}]`, api.ReleaseSucceeded, "n1=2 n2=1 n3=1"},
-	} {
-		t.Run(c.state, func(t *testing.T) {
-			id := int64(100 + i)
-			_, err := l.Pool.Exec(t.Context(), `
-INSERT INTO mesh.releases (id, module, locks, status, versions, progress) VALUES ($1, '', '{blog}', $2, '{}', jsonb_build_object('plan', $3::jsonb,
-  'targets', jsonb_build_object('n1', jsonb_build_object('state', $4::jsonb, 'modules', ARRAY['blog'], 'whole', true))))`,
-				id, api.Release{ID: id, Kind: api.ReleasePush, State: c.state, Revision: 1}, c.steps, target)
-			l.check(err)
-			l.Transact(func(tx pgx.Tx) error {
-				return l.Host.Context().Work.Enqueue(t.Context(), tx, "release", fmt.Sprint(id), time.Time{})
-			})
-			l.finish(id, c.want)
-			l.wantVersions("blog", c.versions)
-		})
-	}
 }

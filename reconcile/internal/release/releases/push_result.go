@@ -23,7 +23,7 @@ func summarise(r api.Release) api.PushPart {
 	return part
 }
 
-// readEndedParts notes which releases have failed. It also completes the summaries of those that an older controller has ended.
+// readEndedParts notes which releases have failed. It also completes the summaries of those that a migration has ended.
 func (p *pushRunner) readEndedParts(ctx context.Context) error {
 	for i := range p.own.Parts {
 		summary := &p.own.Parts[i]

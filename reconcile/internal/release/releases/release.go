@@ -215,7 +215,7 @@ func (s step) runsWith(other step) bool {
 	if s.Whole || other.Whole {
 		return s.Whole == other.Whole
 	}
-	concurrent := s.Kind == api.StepProvider || s.Kind == api.StepPush || (s.cleansUp() && !s.Alone) || (s.Together && other.Together)
+	concurrent := s.Kind == api.StepProvider || (s.cleansUp() && !s.Alone) || (s.Together && other.Together)
 	return s.sharesBatch(other) || (concurrent && s.Kind == other.Kind && s.Module == other.Module)
 }
 
@@ -235,9 +235,6 @@ func newRelease(in api.ReleaseIn, by string) *release {
 	}
 	return r
 }
-
-// isOlderPush reports whether r is a push that an older controller has stored, with steps in place of releases.
-func (r *release) isOlderPush() bool { return r.Kind == api.ReleasePush && r.Pushing == nil }
 
 func (r *release) key() string { return strconv.FormatInt(r.ID, 10) }
 
@@ -282,14 +279,6 @@ func (r *release) apply(s step, state splice.State) splice.State {
 			state = state.WithModule(s.before(), s.Module)
 		}
 		return state.WithGrants(s.before(), s.Grants)
-	case api.StepPush: // see isOlderPush; a later step revokes s.Grants
-		next := t.state()
-		for _, module := range splice.Changed(state, next) {
-			if !t.changes(module) { // held back, or released since the push was requested
-				next = next.WithConsumer(state, module)
-			}
-		}
-		return next.WithGrants(state, s.Grants)
 	}
 	if s.Install && (t.updates(s.Module) || !state.Has(s.Module)) { // another release may have started a dependency meanwhile
 		state = t.withRegistry(state.WithModule(t.state(), s.Module))

@@ -73,35 +73,6 @@ func (l *lab) pushedState(node string) splice.State {
 	return last.State
 }
 
-func TestReplicasFollowThePushOfAnOlderController(t *testing.T) {
-	l := newPushLab(t)
-	before, rows := l.pushedState("n1"), l.replicaRows("n1")
-	l.build("blog", "2")
-	l.unassign("wiki", "n1")
-	l.plans("n1")
-	composed, err := delivery.ReadComposed(t.Context(), l.Pool, "n1")
-	l.check(err)
-	signed, err := delivery.Sign(l.Config.DeclarationKey, before.Epoch, composed.Declaration, before.Generation+1)
-	l.check(err)
-	body, err := schema.Encode(signed)
-	l.check(err)
-	// Release 0.5 stores a push with this statement.
-	_, err = l.Pool.Exec(t.Context(), `
-WITH latest AS (
-  UPDATE mesh.node_state SET pushed = $3, pushed_hash = $4, pushed_at = mesh.mesh_now(), pushed_by = $6 WHERE node = $1)
-INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by, assignments, wanted, release)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0))`,
-		"n1", signed.Epoch, signed.Generation, signed.Hash, body, "anna", composed.Assignments, "", 0)
-	l.check(err)
-	l.wantRows("n1", rowsOf(l.pushedState("n1"), before, rows))
-
-	l.respond()
-	l.wantBehind("n2", "n3")
-	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
-	l.wantLog("n1 blog=2, n1 -wiki, n2 blog=2, n3 blog=2")
-	l.wantBehind()
-}
-
 func TestMigrationDerivesTheReplicasOfEarlierPushes(t *testing.T) {
 	l := newPushLab(t)
 	l.exec(`DROP TABLE mesh.replicas; DROP FUNCTION mesh.index_replicas CASCADE`)

@@ -142,9 +142,6 @@ func revertSettings(current, from, to map[string]string) map[string]string {
 // undoRollback reverses [rollbackRequest.apply] after a failure.
 func (r *runner) undoRollback(ctx context.Context, tx pgx.Tx) error {
 	request := r.Rollback
-	if request == nil { // an older controller stored the release
-		request = &rollbackRequest{Versions: r.versions.After, Applied: true, Config: r.versions.After.pick().Config.Own}
-	}
 	planFailed := r.Requested != "" && len(r.Plan) == 0 // the failed plan's savepoint has undone it
 	if !request.Applied || planFailed {
 		return nil

@@ -208,9 +208,6 @@ func (r *runner) begin(ctx context.Context) error {
 }
 
 func (r *runner) plan(ctx context.Context, tx pgx.Tx) error {
-	if r.isOlderPush() {
-		return &api.Error{Code: api.CodeConflict, Message: "the controller was upgraded before the push had started", Remedy: "push again"}
-	}
 	if r.Targets == nil {
 		if err := r.newDrafter(tx, r.release, r.sections).draftModule(ctx); err != nil {
 			return err
@@ -281,7 +278,7 @@ func (r *runner) advanceSteps(ctx context.Context, steps []step) (waiting bool, 
 // awaitRouting reports whether an ingress still lacks the module's current replicas or certificates. If that takes
 // too long, it fails the release.
 func (r *runner) awaitRouting(ctx context.Context) (waiting bool, err error) {
-	if r.Failure != "" || r.isOlderPush() || r.Part.Whole || r.awaitsConfirmation() {
+	if r.Failure != "" || r.Part.Whole || r.awaitsConfirmation() {
 		return false, nil
 	}
 	readiness, err := r.routes.Progress(ctx, r.tx, r.Module)

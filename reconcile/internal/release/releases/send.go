@@ -119,7 +119,7 @@ func separate(changes []change) (groups [][]change) {
 
 func (o *sendQueue) update(ctx context.Context, tx pgx.Tx, changes []change) delivery.Update {
 	r, node := o.sender, changes[0].step.Node
-	update := delivery.Update{Node: node, By: r.By, Order: r.Targets[node].state(), Release: r.ID, Push: r.isOlderPush()}
+	update := delivery.Update{Node: node, By: r.By, Order: r.Targets[node].state(), Release: r.ID}
 	for _, c := range changes {
 		update.Retry = append(update.Retry, c.retry...)
 	}

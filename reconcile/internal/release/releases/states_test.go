@@ -1,7 +1,6 @@
 package releases
 
 import (
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"strings"
@@ -98,18 +97,6 @@ func TestLargeReleaseWritesItsStatesOnlyWhenItAddsOne(t *testing.T) {
 	}
 }
 
-func TestOlderControllerFailsALargeRelease(t *testing.T) {
-	var row storedRow
-	row.save(t, newLargeRelease())
-	var older progress
-	if err := json.Unmarshal(row.progress, &older); err != nil {
-		t.Fatal(err)
-	}
-	if len(older.Plan)+len(older.Targets) > 0 || older.Targets == nil || older.Failure == "" {
-		t.Errorf("an older controller reads %+v, want a drafted release with a failure and no steps", older)
-	}
-}
-
 func TestReleaseWithAnUnreadableStateIsNotSaved(t *testing.T) {
 	var row storedRow
 	row.save(t, newLargeRelease())
@@ -121,30 +108,16 @@ func TestReleaseWithAnUnreadableStateIsNotSaved(t *testing.T) {
 	}
 }
 
-func TestPackedReleaseOfThePreviousControllerContinues(t *testing.T) {
-	state := func(image string) string {
-		return `{"node": "", "modules": {"web": "sha256:1"}, "resources": [{"id": "web/run", "type": "container", "image": "` + image + `"}],
-			"assignments": [{"module": "web", "node": "", "origin": "hand"}]}`
+func TestLargeReleaseOfThePreviousControllerContinues(t *testing.T) {
+	row := storedRow{
+		progress: []byte(`{
+			"targets": {}, "plan": null, "requested": "packed", "failure": "the controller was replaced by an older one; push again", "part": {"large": true},
+			"large": {"targets": {"n1": {"state": 1, "modules": ["web"]}}, "plan": [{"kind": "replica", "node": "n1", "state": "pending"}]}}`),
+		states: []byte(`{"node": "n1", "resources": [{"id": "web/run", "type": "container", "image": "new"}]}` + "\n"),
 	}
-	row := storedRow{progress: []byte(`{
-		"targets": {}, "plan": null, "requested": "packed", "failure": "the controller was replaced by an older one; push again", "part": {"large": true},
-		"packed": {
-			"targets": [{"value": {"state": ` + state("new") + `, "modules": ["web"]}, "nodes": ["n1", "n2", "n3"]}],
-			"before": [{"value": {"manifest": "sha256:0"}, "nodes": ["n1", "n2", "n3"]}], "after": null,
-			"plan": [
-				{"value": {"kind": "replica", "node": "", "state": "done", "before": ` + state("old") + `}, "nodes": ["n2", "n1"], "generations": [4, 9]},
-				{"value": {"kind": "replica", "node": "", "state": "pending"}, "nodes": ["n3"], "generations": [0]}]}}`)}
-	want := []string{"n2 4 old@n2 new@n2", "n1 9 old@n1 new@n1", "n3 0 @ new@n3"}
-	for _, name := range []string{"as packed", "stored again"} {
-		t.Run(name, func(t *testing.T) {
-			r := row.load(t)
-			if got := describeSteps(r); !reflect.DeepEqual(got, want) || r.Failure != "" || r.Requested != "" {
-				t.Errorf("steps = %q, failure = %q, requested = %q, want only the steps %q", got, r.Failure, r.Requested, want)
-			}
-			if got := r.Targets["n3"].state().Assignments[0].Node; got != "n3" {
-				t.Errorf("node of the assignment = %q, want n3", got)
-			}
-			row.save(t, r)
-		})
+	r := row.load(t)
+	want := []string{"n1 0 @ new@n1"}
+	if got := describeSteps(r); !reflect.DeepEqual(got, want) || r.Failure != "" || r.Requested != "" {
+		t.Errorf("steps = %q, failure = %q, requested = %q, want only the steps %q", got, r.Failure, r.Requested, want)
 	}
 }

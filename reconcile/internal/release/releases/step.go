@@ -96,10 +96,7 @@ func (r *runner) advanceJob(ctx context.Context, tx pgx.Tx, s *step) (err error)
 
 // retriedModules returns the value of [delivery.Update.Retry] for a step.
 func (r *release) retriedModules(s step) []string {
-	switch {
-	case r.Retry && s.Kind == api.StepPush:
-		return sortedKeys(r.Targets[s.Node].state().Modules)
-	case (r.Retry || r.StopsOrStarts || r.WithData) && s.Kind == api.StepReplica:
+	if (r.Retry || r.StopsOrStarts || r.WithData) && s.Kind == api.StepReplica {
 		return []string{s.Module}
 	}
 	return nil
@@ -163,21 +160,16 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 		s.State, s.Message, s.Fault = api.StepFailed, unsaved.Cause, unsaved.Fault
 		return nil
 	}
-	waiting := false
-	for _, module := range r.awaitedModules(*s) {
-		outcome, cause := last.Outcome(module, s.Generation)
-		if api.ApplyFailed(outcome) {
-			s.State, s.Message, s.Fault = api.StepFailed, cmp.Or(cause, outcome), last.Report.ModuleFault(module)
-			return nil
-		}
-		if cause := r.refusedGrant(*s, last.Report); cause != "" && outcome != "" {
-			s.State, s.Message = api.StepFailed, cause
-			return nil
-		}
-		waiting = waiting || outcome == ""
-	}
-	switch {
-	case !waiting:
+	outcome, cause := last.Outcome(s.Module, s.Generation)
+	switch refused := r.refusedGrant(*s, last.Report); {
+	case api.ApplyFailed(outcome):
+		s.State = api.StepFailed
+		s.Message = cmp.Or(cause, outcome)
+		s.Fault = last.Report.ModuleFault(s.Module)
+	case outcome != "" && refused != "":
+		s.State = api.StepFailed
+		s.Message = refused
+	case outcome != "":
 		r.addHostWarnings(*s, last.Report)
 		if s.Kind == api.StepReplica && r.provesVersion() && !s.Whole {
 			return r.confirmReplica(ctx, s, last)
@@ -219,18 +211,6 @@ func (r *release) addHostWarnings(s step, report schema.Report) {
 	if warning := report.ModuleWarning(s.Module); warning != "" {
 		r.Warnings = append(r.Warnings, s.Node+": "+warning)
 	}
-}
-
-// awaitedModules returns the modules that the node must apply to complete a step. An older push is awaited only if a job or
-// a revocation follows it, so that a corrected push can interrupt a health wait.
-func (r *release) awaitedModules(s step) []string {
-	switch {
-	case s.Kind != api.StepPush:
-		return []string{s.Module}
-	case slices.ContainsFunc(r.Plan, step.cleansUp), r.findStep(api.StepJob, api.StepPending) != nil:
-		return r.Targets[s.Node].Modules
-	}
-	return nil
 }
 
 // keepLogins cancels the revocation of the logins that a replica may still be using.

@@ -99,11 +99,8 @@ func scanRelease(row pgx.Row) (*release, error) {
 	}
 	r.progress = stored.progress
 	r.planned = r.State != api.ReleaseQueued
-	if stored.Packed != nil {
-		stored.Large = stored.Packed.unpack()
-	}
 	if large := stored.Large; large != nil {
-		r.Requested = ""
+		r.Requested = "" // release 0.6 stores a placeholder
 		r.Targets = large.Targets
 		r.Plan = large.Plan
 		r.Failure = large.Failure
@@ -117,11 +114,10 @@ func scanRelease(row pgx.Row) (*release, error) {
 // storedProgress is the column progress.
 type storedProgress struct {
 	progress
-	Large  *largeProgress  `json:"large,omitempty"`
-	Packed *packedProgress `json:"packed,omitempty"`
+	Large *largeProgress `json:"large,omitempty"`
 }
 
-// largeProgress holds the fields that an older controller must not see if they refer to lines; see [lazyState].
+// largeProgress replaces the same fields of [progress] in a release whose states are lines; see [lazyState].
 type largeProgress struct {
 	Targets   map[string]target `json:"targets"`
 	Plan      []step            `json:"plan"`
@@ -147,12 +143,9 @@ func (r *release) storedProgress() *storedProgress {
 		return stored
 	}
 	stored.Large = &largeProgress{Targets: r.Targets, Plan: r.Plan, Inherited: r.Inherited, Failure: r.Failure}
-	// These make an older controller fail the release without changing a node, whether it is queued or running.
-	stored.Targets = map[string]target{}
+	stored.Targets = map[string]target{} // nil would mark it as not drafted
 	stored.Plan = nil
 	stored.Inherited = nil
-	stored.Requested = "packed"
-	stored.Failure = "the controller was replaced by an older one; push again"
 	return stored
 }
 
@@ -190,8 +183,7 @@ func readError(id int64, err error) error {
 	return nil
 }
 
-// awaitedNodes returns the nodes whose reports wake the release, or nil for all. Any report wakes the releases of a push, so that an
-// older controller finds them.
+// awaitedNodes returns the nodes whose reports wake the release, or nil for all.
 func (r *release) awaitedNodes() []string {
 	if !r.RoutingSince.IsZero() || !r.UnreadySince.IsZero() || r.isPart() || r.Pushing != nil {
 		return nil

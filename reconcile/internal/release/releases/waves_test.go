@@ -3,9 +3,6 @@ package releases_test
 import (
 	"strings"
 	"testing"
-	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -65,25 +62,6 @@ func TestPausedRolloutEndsItsWave(t *testing.T) {
 	reconciletest.Do(l.Mesh, api.RolloutResume, api.RolloutResumeIn{ID: id})
 	l.awaitRollout(api.RolloutDone)
 	l.wantLog("n2 blog=2, n3 blog=2")
-}
-
-// Release 0.5 stored no push with a rollout, and started one for each wave.
-func TestRolloutOfTheLastReleaseEnds(t *testing.T) {
-	l := newPushLab(t)
-	l.build("blog", "2")
-	plans := l.plans("n1", "n2", "n3")
-	wave := l.push("n1")
-	_, err := l.Pool.Exec(t.Context(), `
-WITH rollout AS (INSERT INTO mesh.rollouts (id, by, state, soak) VALUES ('old', 'anna', 'running', '0'))
-INSERT INTO mesh.rollout_nodes (rollout, node, wave, hash, state, release)
-SELECT 'old', key, right(key, 1)::int, value, CASE key WHEN 'n1' THEN 'pushed' ELSE 'waiting' END, CASE key WHEN 'n1' THEN $2::bigint ELSE 0 END
-FROM jsonb_each_text($1)`, plans, wave.Release)
-	l.check(err)
-	l.Transact(func(tx pgx.Tx) error {
-		return l.Host.Context().Work.Enqueue(t.Context(), tx, "rollout", "all", time.Time{})
-	})
-	l.awaitRollout(api.RolloutDone)
-	l.wantLog("n1 blog=2, n2 blog=2, n3 blog=2")
 }
 
 func TestPushSendsNothingThatItsPlanHeldBack(t *testing.T) {
