@@ -91,9 +91,6 @@ func TestDeployCarriesItsConfigChange(t *testing.T) {
 		resume := m.pauseAt(api.DeployPlan)
 		reconciletest.Do(m.Mesh, api.OperationDeploy, changeOfVersion("queued"))
 		m.awaitOperation("the deploy waits", operations.IsQueued)
-		if stored := m.dumpTables()["operations"]; !strings.Contains(stored, "deploy with a change") {
-			t.Error("the operation is stored as a plain deploy, which an older controller would run without its change")
-		}
 		reconciletest.Do(m.Mesh, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale})
 		m.run("status", "shop").wantStdout("the deploy of shop: waiting for the move of shop (anna", "position 1: waiting for the move of shop")
 		m.change("cancel shop", "n2="+version).wantStdout("cancelled 2 changes of shop")

@@ -167,7 +167,7 @@ func (d *deploy) resolveCommit(ctx context.Context, r *runner, module api.Module
 	}
 }
 
-// findSnapshotCommit returns "" for the newest snapshot of a catalogue that is too old to keep several.
+// findSnapshotCommit returns "" for the newest snapshot if an earlier release has stored it without a commit.
 func findSnapshotCommit(ctx context.Context, r *runner, digest string) (string, error) {
 	commit, err := builds.SnapshotCommit(ctx, r.Store, r.Module, digest)
 	if err != nil {

@@ -19,8 +19,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
-// kindDeployWithChange is stored in place of [api.KindDeploy] until the change is applied. An older controller then fails
-// the operation, instead of deploying without its change.
+// kindDeployWithChange is what release 0.6 stores in place of [api.KindDeploy] until the change is applied.
 const kindDeployWithChange api.OperationKind = "deploy with a change"
 
 // carriedChange is the progress of a deploy's [api.DeployChange]. The change itself is in the secret store.
@@ -148,8 +147,8 @@ func (c *carriedChange) prepare(ctx context.Context, r *runner) (run, audit func
 		return nil, nil, fmt.Errorf("decode the change of %s: %w", r.Module, err)
 	}
 	calls := callsOf(change)
-	if len(calls) != 1 { // a newer controller stored it
-		return nil, nil, unknownTask{}.advance(ctx, r)
+	if len(calls) != 1 {
+		return nil, nil, r.unknownFormError()
 	}
 	body, err := json.Marshal(calls[0].in)
 	if err != nil {

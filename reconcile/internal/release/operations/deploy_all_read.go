@@ -147,10 +147,6 @@ func (c *commitReader) requestEarlier(ctx context.Context, r commitRun) error {
 	return c.awaitEarlier(ctx, r)
 }
 
-func oldCatalogueError(r commitRun) error {
-	return unreadError(r, "it is not the newest of the watched ref, and the catalogue is too old to read another", "see docs/operations/upgrade.md")
-}
-
 func (c *commitReader) awaitEarlier(ctx context.Context, r commitRun) error {
 	result, err := refplan.ReadResult(ctx, r.Store, c.ReadID)
 	if err != nil {
@@ -166,9 +162,7 @@ func (c *commitReader) awaitEarlier(ctx context.Context, r commitRun) error {
 	switch {
 	case result.Error != "":
 		return unreadError(r, result.Error, "mesh repo show "+r.Request.Repository)
-	case result.Earlier == nil:
-		return oldCatalogueError(r)
-	case !result.Earlier.Merged:
+	case result.Earlier == nil || !result.Earlier.Merged:
 		return &api.Error{
 			Code: api.CodeConflict, Remedy: "merge and push it first; mesh plan --ref shows what that would change",
 			Message: "commit " + api.Short(r.Request.Commit) + " is not in the recent history of the watched ref; nothing was deployed",

@@ -31,18 +31,10 @@ var errStale = &api.Error{Code: api.CodeUnavailable, Message: "the operation has
 type operation struct {
 	api.Operation
 	requester requesters.Requester
-	task      task
+	task      task // nil if the kind is unknown
 }
 
 func (op *operation) key() string { return strconv.FormatInt(op.ID, 10) }
-
-func (op *operation) storedStatus() api.Operation {
-	status := op.Operation
-	if d, ok := op.task.(*deploy); ok && d.Change.isUnapplied() && !op.Done() {
-		status.Kind = kindDeployWithChange
-	}
-	return status
-}
 
 // subject returns the resource against which access to the operation is checked.
 func (op *operation) subject() extension.Resource {
@@ -74,7 +66,7 @@ func (s *service) start(ctx context.Context, c *extension.MethodContext, status 
 	err = c.Tx.QueryRow(ctx, `
 INSERT INTO mesh.operations (module, node, revision, status, requester, task) SELECT $1, $2, 1, $3, $4, $5
 WHERE (SELECT count(*) FROM mesh.operations WHERE finished_at IS NULL AND module = $1 AND node = $2) < $6 RETURNING id`,
-		op.Module, op.Node, op.storedStatus(), by, t, maxUnfinished).Scan(&op.ID)
+		op.Module, op.Node, op.Operation, by, t, maxUnfinished).Scan(&op.ID)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, &api.Error{
 			Code: api.CodeConflict, Message: fmt.Sprintf("%s already has %d unfinished operations", cmp.Or(op.subject().ID, "the mesh"), maxUnfinished),
@@ -104,19 +96,11 @@ func query(ctx context.Context, q extension.Queryer, condition string, args ...a
 		}
 		k, known := kinds[op.Kind]
 		if !known {
-			op.task = unknownTask{}
 			return op, nil
 		}
 		op.task = k.newTask()
 		return op, json.Unmarshal(stored, op.task)
 	})
-}
-
-// unknownTask stands for a kind of operation that a newer controller stored before it was rolled back.
-type unknownTask struct{}
-
-func (unknownTask) advance(_ context.Context, r *runner) error {
-	return &api.Error{Code: api.CodeUnsupported, Message: "this controller is too old for " + r.Name()}
 }
 
 func load(ctx context.Context, q extension.Queryer, id int64) (*operation, error) {
@@ -141,8 +125,8 @@ func lockUnfinished(ctx context.Context, tx pgx.Tx, module string) ([]*operation
 // save stores a changed operation and wakes its watchers, or returns errStale.
 func (s *service) save(ctx context.Context, tx pgx.Tx, op *operation) error {
 	saved, err := tx.Exec(ctx, `
-UPDATE mesh.operations SET revision = revision + 1, status = $3, task = $4, finished_at = CASE WHEN $5 THEN mesh.mesh_now() END
-WHERE id = $1 AND revision = $2`, op.ID, op.Revision, op.storedStatus(), op.task, op.Done())
+UPDATE mesh.operations SET revision = revision + 1, status = $3, task = coalesce($4, task), finished_at = CASE WHEN $5 THEN mesh.mesh_now() END
+WHERE id = $1 AND revision = $2`, op.ID, op.Revision, op.Operation, op.task, op.Done())
 	if err != nil {
 		return fmt.Errorf("store %s: %w", op.Name(), err)
 	}

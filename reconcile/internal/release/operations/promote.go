@@ -170,10 +170,8 @@ func (p *promotionDraft) awaitHistory(ctx context.Context, r *runner) error {
 	switch {
 	case err != nil:
 		return err
-	case result != nil && result.Merged == nil:
-		return &api.Error{Code: api.CodeUnsupported, Message: "the catalogue is too old for promotions", Remedy: "see docs/operations/upgrade.md"}
 	case result != nil:
-		p.Merged = *result.Merged
+		p.Merged = result.Merged != nil && *result.Merged
 		return nil
 	case r.Clock.Now().Sub(p.Requested) > refread.Timeout:
 		return refplan.ReadTimeoutError()

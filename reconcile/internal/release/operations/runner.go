@@ -53,11 +53,15 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 // advance runs the task, and stores its progress or result.
 func (r *runner) advance(ctx context.Context) error {
 	r.Message = ""
-	step := r.task.advance
-	if r.CancelledBy != "" {
-		step = cancelRelease
+	var err error
+	switch {
+	case r.CancelledBy != "":
+		err = cancelRelease(ctx, r)
+	case r.task == nil:
+		err = r.unknownFormError()
+	default:
+		err = r.task.advance(ctx, r)
 	}
-	err := step(ctx, r)
 	state := api.OperationFailed
 	failure, refused := errors.AsType[*api.Error](err)
 	switch {
@@ -73,6 +77,11 @@ func (r *runner) advance(ctx context.Context) error {
 		state = api.OperationOverruled
 	}
 	return r.Tx(ctx, func(tx pgx.Tx) error { return r.service.finish(ctx, tx, r.operation, state, failure) })
+}
+
+// unknownFormError fails an operation whose stored kind, step or change this controller does not know.
+func (r *runner) unknownFormError() error {
+	return &api.Error{Code: api.CodeUnsupported, Message: "cannot continue " + r.Name() + ": a controller of another release started it"}
 }
 
 // reportRetry tells the watchers why the operation makes no progress. It discards the changes of the failed attempt.

@@ -17,7 +17,7 @@ type stage struct {
 func (r *runner) resume(ctx context.Context, stages []stage, beforeNext func()) error {
 	current := slices.IndexFunc(stages, func(s stage) bool { return s.step == r.Step })
 	if current < 0 {
-		return unknownTask{}.advance(ctx, r)
+		return r.unknownFormError()
 	}
 	for i, s := range stages[current:] {
 		if i > 0 {
