@@ -6,7 +6,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/reconcile/work"
 )
@@ -66,29 +65,4 @@ stored AS (
   ON CONFLICT (host, path) DO UPDATE SET module = excluded.module, container = excluded.container, route = excluded.route, module_removed = false)
 INSERT INTO mesh.last_protections SELECT module, ids FROM pushed
 WHERE ids <> '{}' AND module NOT IN (SELECT module FROM mesh.last_protections) ON CONFLICT DO NOTHING`, byModule, routes)
-}
-
-// guardHost is the host name of a module's guard. An older controller prints it as the cause.
-const guardHost = "conditions-need-a-newer-controller.mesh.invalid"
-
-// GuardConditions keeps routes with conditions closed under a controller of release 0.5 or earlier, which knows only passwords. It
-// returns the IDs of the guards that need a hash, because such a controller reads one for each row.
-//
-// A guard is a password that nobody can enter, since its user name starts with a colon. That of a module names a route which the module
-// lacks, so the older controller holds just this module back. That of previews takes the place of their password, and covers future ones.
-func GuardConditions(ctx context.Context, tx pgx.Tx) (ids []string, _ error) {
-	return store.Value[[]string](ctx, tx, "guard the conditions of routes against older controllers", `
-WITH guarded AS (
-  SELECT DISTINCT previews, target, CASE WHEN previews THEN '' ELSE $1 END AS host, '' AS path FROM mesh.route_conditions
-  WHERE unused_since IS NULL AND kind IN ('from', 'auth')),
-released AS (
-  UPDATE mesh.route_passwords SET username = ltrim(username, ':'), removed = removed OR username LIKE '::%'
-  WHERE username LIKE ':%' AND (previews, target, host, path) NOT IN (SELECT previews, target, host, path FROM guarded)),
-added AS (
-  INSERT INTO mesh.route_passwords AS p (id, previews, target, host, path, username, salt)
-  SELECT 'id-' || gen_random_uuid(), previews, target, host, path, '::', gen_random_uuid() FROM guarded
-  ON CONFLICT (previews, target, host, path) DO UPDATE
-  SET username = CASE WHEN p.removed THEN '::' ELSE ':' END || ltrim(p.username, ':'), removed = false WHERE p.removed OR p.username NOT LIKE ':%'
-  RETURNING id, username)
-SELECT ARRAY(SELECT id FROM added WHERE username = '::')`, guardHost)
 }

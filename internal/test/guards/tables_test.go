@@ -46,7 +46,7 @@ var tableLayers = []tableLayer{
 	{"reconcile/internal/release/replicas", "node_state replicas suspended_nodes"},
 	{"reconcile/dispatch", ""},
 	{"reconcile/internal/machines/sandboxes", "allocations commands cordoned_nodes reservations stopped_modules"},
-	{"reconcile/internal/network/routing", "default_domain exposed_services operator_passwords route_passwords routes vacated_nodes"},
+	{"reconcile/internal/network/routing", "default_domain exposed_services operator_passwords routes vacated_nodes"},
 	{"reconcile/internal/release/jobs", "commands cordoned_nodes node_state"},
 	{"reconcile/internal/machines/baremetal", "commands mesh_tenant_states"},
 	{"reconcile/registries", "registries"},

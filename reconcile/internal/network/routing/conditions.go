@@ -2,7 +2,6 @@ package routing
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -177,25 +176,6 @@ func removeConditions(ctx context.Context, c *extension.MethodContext, in api.Ro
 		return out, err
 	}
 	return out, inventory.InvalidateRouted(ctx, c.Context, c.Tx)
-}
-
-// guardConditions must follow every change that adds a condition, or sets or removes a password; see [inventory.GuardConditions].
-func guardConditions(ctx context.Context, tx pgx.Tx, putHash func(id string, hash []byte) error) error {
-	ids, err := inventory.GuardConditions(ctx, tx)
-	if err != nil {
-		return err
-	}
-	for _, id := range ids {
-		if err := putHash(id, []byte(control.HashPassword(rand.Text(), rand.Text()))); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// hashWriter returns a function that stores a password's hash. c must be this extension's context.
-func hashWriter(ctx context.Context, c *extension.Context, tx pgx.Tx) func(id string, hash []byte) error {
-	return func(id string, hash []byte) error { return c.Secrets.Put(ctx, tx, passwordSecret(id), hash) }
 }
 
 // warnAboutProtection returns what would keep the routes of a new password or condition closed.

@@ -3,6 +3,7 @@ package routing_test
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -212,50 +213,43 @@ func TestLongSignInModuleIsAskedAndCannotVanish(t *testing.T) {
 	m.remove("login")
 }
 
-// The query is the one with which release 0.5 chooses routes' passwords.
-func TestConditionsAreGuardedAgainstOlderControllers(t *testing.T) {
+func TestMigrationReleasesGuardsAndOpensNoRoute(t *testing.T) {
 	m := newMesh(t)
-	m.Source("shop", "1")
-	previews := api.RouteSelector{Target: "shop", Previews: true}
-	wantSeen := func(when, old string, current int) {
+	m.build("shop", shopHost, "")
+	m.restrict(shopRoutes, elsewhere)
+	m.deploy("shop", "n1")
+	exec := func(sql string) {
+		t.Helper()
+		if _, err := m.Pool.Exec(t.Context(), sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantUsers := func(table, want string) {
 		t.Helper()
 		var got string
-		var hashes, rows int
-		err := m.Pool.QueryRow(t.Context(), `
-SELECT coalesce(string_agg(previews || ' ' || host || ' ' || username, ', ' ORDER BY previews, host) FILTER (WHERE NOT removed), ''),
-  count(*), (SELECT count(*) FROM mesh.kept_secrets WHERE name LIKE '%password/%') FROM mesh.route_passwords`).Scan(&got, &rows, &hashes)
-		if err != nil || got != old || hashes != rows {
-			t.Errorf("%s, an older controller sees %q with %d of %d hashes, %v; want %q", when, got, hashes, rows, err, old)
-		}
-		listed := reconciletest.Do(m.Mesh, api.RouteList, api.None{}).Passwords
-		if len(listed) != current || (current > 0 && listed[0].User != "team") {
-			t.Errorf("%s, passwords = %+v, want %d of team", when, listed, current)
+		err := m.Pool.QueryRow(t.Context(), `SELECT string_agg(id || '=' || username, ' ' ORDER BY id) FROM mesh.`+table).Scan(&got)
+		if err != nil || got != want {
+			t.Errorf("users in %s = %q, %v; want %q", table, got, err, want)
 		}
 	}
-	setPassword := func() {
-		reconciletest.Do(m.Mesh, api.RouteProtect, api.RouteProtectIn{RouteSelector: previews, User: "team", Password: "a-long-password"})
-	}
-	remove := func(routes api.RouteSelector) {
-		reconciletest.Do(m.Mesh, api.RouteRemoveConditions, api.RouteConditionsRef{RouteSelector: routes, From: true})
-		m.prune()
-		m.prune() // deletes the guard
-	}
-	m.restrict(shopRoutes, elsewhere)
-	wantSeen("with a module's list", "false conditions-need-a-newer-controller.mesh.invalid ::", 0)
-	remove(shopRoutes)
-	wantSeen("without it", "", 0)
+	exec(`INSERT INTO mesh.route_passwords (id, previews, target, host, path, username, salt) VALUES
+  ('guard', false, 'shop', 'conditions-need-a-newer-controller.mesh.invalid', '', '::', 's'),
+  ('guarded', true, 'https://git.example.test/a', '', '', ':team', 's'),
+  ('plain', true, 'https://git.example.test/b', '', '', 'team', 's'),
+  ('removed', true, 'https://git.example.test/c', '', '', '::team', 's')`)
+	const passwords = "guarded=team plain=team"
+	wantUsers("operator_passwords WHERE NOT removed", passwords)
 
-	m.restrict(previews, elsewhere)
-	wantSeen("with the previews' list", "true  ::", 0)
-	_, err := api.RouteUnprotect.Do(t.Context(), m, previews)
-	wantError(t, err, "no password was set")
-	setPassword()
-	wantSeen("with a password too", "true  :team", 1)
-	reconciletest.Do(m.Mesh, api.RouteUnprotect, previews)
-	wantSeen("without the password", "true  ::team", 0)
-	setPassword()
-	remove(previews)
-	wantSeen("with only the password", "true  team", 1)
+	migration, err := os.ReadFile("../../../inventory/migrations/0616_release_guards.sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+	exec(string(migration))
+	wantUsers("operator_passwords WHERE NOT removed", passwords)
+	m.prune()
+	wantUsers("route_passwords", passwords)
+	m.deploy("shop")
+	m.awaitResponse(shopHost, "403")
 }
 
 func TestProtectionClosesAPublishedPort(t *testing.T) {

@@ -46,9 +46,6 @@ func protectRoutes(ctx context.Context, c *extension.MethodContext, in api.Route
 		}
 		ids = append(ids, out.ID)
 	}
-	if err := guardConditions(ctx, c.Tx, hashWriter(ctx, c.Context, c.Tx)); err != nil {
-		return out, err
-	}
 	mesh, err := inventory.MeshOf(ctx, c.Tx, "")
 	if err != nil {
 		return out, err
@@ -88,9 +85,6 @@ func unprotectRoutes(ctx context.Context, c *extension.MethodContext, in api.Rou
 	if err != nil {
 		return out, err
 	}
-	if err := guardConditions(ctx, c.Tx, hashWriter(ctx, c.Context, c.Tx)); err != nil {
-		return out, err
-	}
 	out.Pending, err = modulesLosing(ctx, c.Tx, ids)
 	return out, err
 }
@@ -119,9 +113,6 @@ func prune(ctx context.Context, c *extension.Context, tx pgx.Tx, limits extensio
 		if err := c.Secrets.Delete(ctx, tx, passwordSecret(id)); err != nil {
 			return false, err
 		}
-	}
-	if err := guardConditions(ctx, tx, hashWriter(ctx, c, tx)); err != nil {
-		return false, err
 	}
 	return pruneCertificates(ctx, c, tx, limits)
 }

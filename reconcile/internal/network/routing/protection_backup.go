@@ -22,13 +22,13 @@ func storedPassword(id string) extension.Secret {
 	return unscoped(passwordSecret(id))
 }
 
-// ExportProtections adds the passwords and conditions of a module's routes to its record in a backup. The passwords include the guard
-// of [inventory.GuardConditions], in case an older controller restores it. The entries that the module has inherited become its own.
+// ExportProtections adds the passwords and conditions of a module's routes to its record in a backup.
+// The entries that the module has inherited become its own.
 func ExportProtections(ctx context.Context, store *secrets.Secrets, q extension.Queryer, set protection.Set, record *moduleversion.Record) error {
 	ids := set.ForBackup(record.Module)
 	err := q.QueryRow(ctx, `
 SELECT jsonb_agg(jsonb_build_object('id', id, 'target', $1::text, 'host', host, 'path', path, 'user', username, 'salt', salt))
-FROM mesh.route_passwords WHERE NOT previews AND (id = ANY($2) OR (target = $1 AND username = '::'))`, record.Module, ids).Scan(&record.Passwords)
+FROM mesh.operator_passwords WHERE NOT previews AND id = ANY($2)`, record.Module, ids).Scan(&record.Passwords)
 	if err != nil {
 		return fmt.Errorf("list the passwords of %s: %w", record.Module, err)
 	}
@@ -50,13 +50,12 @@ FROM mesh.route_passwords WHERE NOT previews AND (id = ANY($2) OR (target = $1 A
 
 // ImportProtections protects the routes of a recreated module as they were. It replaces no password or condition.
 func ImportProtections(ctx context.Context, c *extension.Context, store *secrets.Secrets, tx pgx.Tx, record *moduleversion.Record) error {
-	putHash := func(id string, hash []byte) error { return store.Put(ctx, tx, storedPassword(id), hash) }
 	current, err := inventory.RoutePasswords(ctx, tx)
 	if err != nil {
 		return err
 	}
 	for _, p := range record.Passwords {
-		isGuard := strings.HasPrefix(p.User, ":")
+		isGuard := strings.HasPrefix(p.User, ":") // release 0.6 added these for controllers that knew no conditions
 		if isGuard || slices.ContainsFunc(current, func(other api.RoutePassword) bool { return other.RouteSelector == p.RouteSelector }) {
 			continue
 		}
@@ -64,14 +63,11 @@ func ImportProtections(ctx context.Context, c *extension.Context, store *secrets
 		if err != nil {
 			return err
 		}
-		if err := putHash(stored.ID, p.Hash); err != nil {
+		if err := store.Put(ctx, tx, storedPassword(stored.ID), p.Hash); err != nil {
 			return err
 		}
 	}
 	if err := importConditions(ctx, tx, record.Conditions); err != nil {
-		return err
-	}
-	if err := guardConditions(ctx, tx, putHash); err != nil {
 		return err
 	}
 	return enqueueSync(ctx, c, tx)
