@@ -160,6 +160,29 @@ func TestRotationOverlapsUntilEachReplicaHasSwitched(t *testing.T) {
 	m.wantGrants("n1", "web_n1_3:never", "web_n2_3:never")
 }
 
+func (m *mesh) adoptCredentials() {
+	for _, migration := range m.store.Extension().Migrations {
+		if migration.Name == "secrets/0616_adopt_credentials" {
+			m.inTx(func(tx pgx.Tx) error { return migration.Func(m.t.Context(), tx) })
+		}
+	}
+}
+
+func TestMigrationAdoptsTheShortenedNameOfADatabase(t *testing.T) {
+	m := upgradedMesh(t, "n1")
+	consumer := strings.Repeat("a", 63)
+	m.exec(`UPDATE mesh.credentials SET consumer = '` + consumer + `'`)
+	m.adoptCredentials()
+	m.inTx(func(tx pgx.Tx) error {
+		var got string
+		err := tx.QueryRow(t.Context(), `SELECT name FROM mesh.databases WHERE module = $1`, consumer).Scan(&got)
+		if want := compose.AccountName(consumer, "n1", 0); got != want {
+			t.Errorf("database = %q, want %q", got, want)
+		}
+		return err
+	})
+}
+
 // upgradedMesh returns a mesh in which the first release has deployed web to the nodes.
 func upgradedMesh(t *testing.T, nodes ...string) *mesh {
 	m := newMesh(t)
@@ -171,6 +194,7 @@ func upgradedMesh(t *testing.T, nodes ...string) *mesh {
 	}
 	m.deployAll()
 	m.exec(`TRUNCATE mesh.logins, mesh.pushed_logins, mesh.databases`)
+	m.adoptCredentials()
 	for _, node := range nodes {
 		if got, want := m.compose(node).Declaration.Hash, m.pushed[node].Hash; got != want {
 			t.Errorf("hash of %s after the upgrade = %s, want %s", node, got, want)

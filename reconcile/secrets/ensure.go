@@ -45,23 +45,7 @@ func (s *Secrets) EnsureAsPushed(ctx context.Context, tx pgx.Tx, mesh compose.Me
 	if result.ArtifactStore, err = s.ensureHostRegistryConfig(ctx, tx, recipient); err != nil {
 		return result, err
 	}
-	adopted, err := adoptCredentials(ctx, tx, node)
-	if err == nil && len(adopted) > 0 {
-		err = inventory.LoadDatabases(ctx, tx, &mesh)
-	}
-	if err != nil {
-		return result, err
-	}
 	n := nodeSecrets{Secrets: s, tx: tx, recipient: recipient, asPushed: modules, stale: map[string]bool{}, usedCredentials: map[string]bool{}}
-	for _, module := range adopted { // its replicas must not be composed from a snapshot that lacks the adopted database
-		replicas, err := inventory.AssignmentsTo(ctx, tx, module)
-		if err != nil {
-			return result, err
-		}
-		for _, a := range replicas {
-			n.stale[a.Node] = true
-		}
-	}
 	for _, placed := range compose.Resolve(mesh, node).Modules {
 		if placed.Bindings["postgresql"].TLS && result.DatabaseCA == "" {
 			if result.DatabaseCA, err = s.databaseCA(ctx, tx); err != nil {

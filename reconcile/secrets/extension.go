@@ -8,7 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
@@ -29,19 +28,13 @@ func (s *Secrets) Extension() extension.Extension {
 	return extension.Extension{
 		Name:           "secrets",
 		Requires:       []string{"inventory"},
-		Migrations:     store.Embedded(migrationFiles, "secrets"),
+		Migrations:     migrations(),
 		Gives:          extension.Ports{Secrets: s, ModuleSecrets: s},
 		CommandKinds:   []command.Kind{command.DropDatabase, command.ShareSecret},
 		Reconcilers:    []extension.Reconciler{{Name: handoverKind, Run: s.handOver}},
 		StatusHandlers: []extension.StatusHandler{recordApplied},
 		SelfCheck:      checkDatabases,
 		Prune:          pruneLogins,
-		Start: func(ctx context.Context, c *extension.Context) error {
-			return c.Transact(ctx, func(tx pgx.Tx) error {
-				_, err := adoptCredentials(ctx, tx, "")
-				return err
-			})
-		},
 		API: func(c *extension.Context) []extension.Method {
 			s.host = c
 			return append(s.configMethods(),

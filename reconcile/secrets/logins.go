@@ -2,7 +2,6 @@ package secrets
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -10,7 +9,6 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // isCurrentSQL is true if login l is its consumer's newest.
@@ -70,40 +68,6 @@ func collectGrants(rows pgx.Rows) (map[string][]compose.Grant, error) {
 		byNode[node] = append(byNode[node], g)
 	}
 	return byNode, rows.Err()
-}
-
-// adoptCredentials records the logins and per-node databases of the credentials that an earlier release has
-// issued, and returns their consumers. It assumes that all were pushed. A migration would not
-// suffice, because a controller that is rolled back issues more. Unless node is empty, only the credentials
-// of its consumers and providers are checked.
-func adoptCredentials(ctx context.Context, tx pgx.Tx, node string) (consumers []string, err error) {
-	type credential struct{ Consumer, Node, Provision, Provider, ProviderNode, Info, GrantInfo string }
-	all, err := store.Rows(ctx, tx, pgx.RowToStructByPos[credential], "list the credentials of earlier releases", `
-SELECT consumer, node, provision, provider, provider_node, landing->>'info', request->>'info' FROM mesh.credentials c
-WHERE ($1::text = '' OR $1 IN (node, provider_node)) AND request IS NOT NULL AND NOT EXISTS (SELECT FROM mesh.logins l
-  WHERE (c.consumer, c.node, c.provision, c.request) = (l.consumer, l.node, l.provision, l.request))
-ORDER BY consumer, node, provision`, node)
-	if err != nil {
-		return nil, err
-	}
-	for _, c := range all {
-		consumers = append(consumers, c.Consumer)
-		name := compose.AccountName(c.Consumer, c.Node, 0)
-		database := compose.Database{Module: c.Consumer, Provision: c.Provision, Provider: c.Provider, Node: c.ProviderNode, Name: name}
-		// Lock the row and skip it if a concurrent transaction has replaced it with a shared login.
-		locked, err := tx.Exec(ctx, `SELECT FROM mesh.credentials WHERE node = $1 AND landing->>'info' = $2 FOR UPDATE`, c.Node, c.Info)
-		if err == nil && locked.RowsAffected() > 0 {
-			err = errors.Join(
-				recordLogin(ctx, tx, c.Consumer, c.Node, c.Provision, compose.Access{Owner: c.Consumer, Database: name}),
-				assumePushed(ctx, tx, c.Node, []string{c.Info}, []string{}),
-				assumePushed(ctx, tx, c.ProviderNode, []string{}, []string{c.GrantInfo}),
-				inventory.RecordDatabase(ctx, tx, database))
-		}
-		if err != nil {
-			return nil, fmt.Errorf("adopt database %s: %w", name, err)
-		}
-	}
-	return consumers, nil
 }
 
 // pruneLogins deletes logins that are unused and were issued over 30 days ago.

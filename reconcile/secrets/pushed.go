@@ -84,13 +84,6 @@ func sealedLogins(d schema.Declaration) (credentials, grants []string) {
 	return credentials, grants
 }
 
-func assumePushed(ctx context.Context, tx pgx.Tx, node string, credentials, grants []string) error {
-	_, err := tx.Exec(ctx, `
-INSERT INTO mesh.pushed_logins AS p (node, credentials, in_use, grants) SELECT name, $2::text[], $2, $3::text[] FROM mesh.nodes WHERE name = $1
-ON CONFLICT (node) DO UPDATE SET credentials = p.credentials || $2, in_use = p.in_use || $2, grants = p.grants || $3`, node, credentials, grants)
-	return err
-}
-
 // recordApplied handles the first report in which a node has applied its last pushed declaration. The node's
 // earlier logins can now be revoked, and the databases of its grants exist.
 func recordApplied(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
