@@ -33,11 +33,8 @@ func TestLogsAreMergedByTime(t *testing.T) {
 1970-01-01T00:00:02.000Z n2 app/web | b
 1970-01-01T00:00:03.000Z n1 app/web | c
 `
-	if got := o.run("logs", "app", "--timestamps").wantExit(exitDone).wantStderr("old app/web: mesh-host is too old"); got.stdout != want {
+	if got := o.run("logs", "app", "--timestamps").wantExit(exitDone); got.stdout != want {
 		t.Errorf("output = %q, want %q", got.stdout, want)
-	}
-	if plain := o.run("logs", "app").wantExit(exitDone); plain.stderr != "" {
-		t.Errorf("stderr = %q, want no complaint about the old host", plain.stderr)
 	}
 	if out := decodeOutput[inspect.LogsOutput](o.run("logs", "app", "-o", "json")); len(out.Commands) != 3 || len(out.Lines) != 4 || out.Lines[2].Text != "b" {
 		t.Errorf("JSON output = %+v, want three commands and four merged lines", out)

@@ -6,8 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -214,28 +212,6 @@ func (n *node) expectNoErrors(module string) {
 	}
 	eventually(n.t, "the requests to be counted", func() bool { return n.server.active.Load() == 0 })
 	expect(n.t, "errors in the metrics", must(newTrafficRecorder(n.config, n.server.metrics).readTotals())[module].Errors, 0)
-}
-
-func TestLongReleasedIngressDoesNotServeARouteWithACondition(t *testing.T) {
-	program := filepath.Join(testenv.ReleasedCheckout(t, testenv.Version5, "mesh-ingress"), "bin", "mesh-ingress")
-	nodes := startMesh(t, 2)
-	old, current := nodes[0], nodes[1]
-	old.shutdown()
-	process := exec.CommandContext(t.Context(), program, "--dir", old.Dir, "--http", "127.0.0.1:0", "--https", old.config.HTTPS, "--metrics=")
-	check(t, process.Start())
-	t.Cleanup(func() { _ = process.Wait() })
-	eventually(t, "the released ingress to start", func() bool { return old.Ready(t.Context(), process.Process.Pid) == nil })
-
-	current.deploySignIn(checkSession)
-	for _, ids := range []string{"from-loopback", staffAuth, "p+from-loopback"} {
-		protect(old, old, echoVisitor, protectedRoutes(ids)...)
-		protect(current, current, echoVisitor, protectedRoutes(ids)...)
-		for _, path := range []string{"/admin", "//admin", "/"} {
-			lines := []string{session, "Authorization: " + login("admin", adminPassword)}
-			expect(t, ids+" "+path+" on the released ingress", send(old.dial(true), "GET "+path, shop, lines...)[:3], "503")
-			expect(t, ids+" "+path+" on the current ingress", send(current.dial(true), "GET "+path, shop, lines...)[:3], "200")
-		}
-	}
 }
 
 func TestPassSurvivesATunnel(t *testing.T) {

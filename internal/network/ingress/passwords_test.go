@@ -4,8 +4,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/http"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -72,28 +70,5 @@ func TestProtectedRouteRequiresItsPassword(t *testing.T) {
 	}, func(c *Config) { c.AccessLog = &log })
 	if !strings.Contains(log.String(), `"status":401`) || testenv.FindSecret(log.String(), adminPassword) != "" {
 		t.Errorf("log = %s, want the refusals and no password", log.String())
-	}
-}
-
-func TestLongReleasedIngressDoesNotServeAProtectedRoute(t *testing.T) {
-	program := filepath.Join(testenv.ReleasedCheckout(t, testenv.Version2, "mesh-ingress"), "bin", "mesh-ingress")
-	nodes := startMesh(t, 2)
-	old, current := nodes[0], nodes[1]
-	old.shutdown()
-	process := exec.CommandContext(t.Context(), program, "--dir", old.Dir, "--http", "127.0.0.1:0", "--https", old.config.HTTPS, "--metrics=")
-	check(t, process.Start())
-	t.Cleanup(func() { _ = process.Wait() })
-	eventually(t, "the released ingress to start", func() bool { return old.Ready(t.Context(), process.Process.Pid) == nil })
-
-	old.deploy(echoLogin)
-	expect(t, "an open route on the released ingress", old.visit("/admin", ""), "200 page")
-	expect(t, "an open route behind it", current.visit("/admin", ""), "200 page")
-	for _, n := range nodes {
-		n.deploy(echoLogin, adminRoutes()...)
-		n.sendPassword(adminPassword)
-	}
-	for _, path := range []string{"/admin", "//admin"} {
-		expect(t, path+" on the released ingress", old.status(path, ""), "503")
-		expect(t, path+" on the current ingress", current.status(path, login("admin", adminPassword)), "200")
 	}
 }

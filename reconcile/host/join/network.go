@@ -28,12 +28,6 @@ type route struct {
 // chooseAddresses returns a join request with the machine's addresses.
 func (m Machine) chooseAddresses(token api.JoinToken, via route, existing host.Config) (api.NodeJoinIn, error) {
 	in := api.NodeJoinIn{Address: cmp.Or(m.Address, existing.Address, via.local), PublicAddress: m.PublicAddress}
-	if !token.AcceptsPublic {
-		if m.PublicAddress != "" {
-			return in, errorWithRemedy("upgrade the controller, and invite the node again", "the controller is too old for --public-address")
-		}
-		return in, nil
-	}
 	if isForeign(in.Address) { // nothing could listen on it, so NAT must map it to this machine
 		if m.PublicAddress != "" && m.Address != "" {
 			return in, errorWithRemedy("omit --address, or set it to one listed by: ip address", "%s is not an address of this machine", m.Address)
@@ -82,7 +76,7 @@ func firewallRemedy(token api.JoinToken, ports ...string) string {
 func explainUnreachable(token api.JoinToken, controller string, err error) error {
 	_, port, _ := net.SplitHostPort(controller)
 	remedy := firewallRemedy(token, append([]string{port}, strings.Fields(token.Ports)...)...)
-	if address, _ := netip.ParseAddrPort(controller); token.AcceptsPublic && token.Public == "" && address.Addr().IsPrivate() {
+	if address, _ := netip.ParseAddrPort(controller); token.Public == "" && address.Addr().IsPrivate() {
 		remedy = "from another network, first run mesh node set-address NODE --public ADDRESS for the controller's node and invite again; otherwise " + remedy
 	}
 	return errorWithRemedy("check that this machine can reach that address, then run the same command again before "+

@@ -13,7 +13,7 @@ import (
 
 func TestChooseAddresses(t *testing.T) {
 	const local, public = "127.0.0.1", "203.0.113.9"
-	token := api.JoinToken{AcceptsPublic: true, Public: "203.0.113.1:7405"}
+	token := api.JoinToken{Public: "203.0.113.1:7405"}
 	for name, c := range map[string]struct {
 		machine    Machine
 		token      api.JoinToken
@@ -24,8 +24,6 @@ func TestChooseAddresses(t *testing.T) {
 		"through the public one":  {Machine{}, token, "203.0.113.1:7405", "127.0.0.1  true false"},
 		"public one as --address": {Machine{Address: public}, token, "10.0.0.5:7405", "127.0.0.1 203.0.113.9 true false"},
 		"both are public":         {Machine{Address: public, PublicAddress: public}, token, "10.0.0.5:7405", "203.0.113.9 203.0.113.9 false true"},
-		"released controller":     {Machine{Address: public}, api.JoinToken{}, "10.0.0.5:7405", "203.0.113.9  false false"},
-		"unsupported flag":        {Machine{PublicAddress: public}, api.JoinToken{}, "10.0.0.5:7405", "127.0.0.1 203.0.113.9 false true"},
 	} {
 		in, err := c.machine.chooseAddresses(c.token, route{c.controller, local}, host.Config{})
 		if got := fmt.Sprintf("%s %s %t %t", in.Address, in.PublicAddress, in.Remote, err != nil); got != c.want {

@@ -32,7 +32,7 @@ func (s step) awaitNode(ctx context.Context) error {
 	var state netboot.CloudInit
 	switch {
 	case section == nil && s.op.CloudInit != "":
-		s.op.Warning = "cloud-init's result is unknown, because mesh-host is from an earlier release; read /var/log/cloud-init-output.log on the machine"
+		s.op.Warning = "the host has not reported cloud-init's result; read /var/log/cloud-init-output.log on the machine"
 	case section == nil:
 	case json.Unmarshal(section, &state) != nil:
 		return blocked("", "the node's report of cloud-init is malformed")

@@ -26,7 +26,7 @@ func TestInstallEndsWithCloudInitsResult(t *testing.T) {
 		m.runTo("r1", api.MachineStepJoin)
 		do(m, api.NodeAdd, api.NodeAddIn{Name: "r1", Address: "192.0.2.9", Identity: make([]byte, 32), SealingKey: m.ramdiskPublic})
 		wantCordoned("r1")
-		if result == nil { // an earlier release
+		if result == nil {
 			m.report("r1", nil)
 			return
 		}

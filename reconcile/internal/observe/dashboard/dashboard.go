@@ -80,7 +80,6 @@ func routes() []route {
 		{pattern: "GET /audit", serve: live(auditPage)},
 		{pattern: "GET /approvals", serve: live(approvalsPage)},
 		{pattern: "GET /operations/{operation}", serve: live(operationPage)},
-		{pattern: "GET /tasks/{operation}", serve: redirectTask},
 		{pattern: "GET " + sessionPath, serve: streamSession},
 
 		{pattern: "GET /signin", serve: showSignIn, public: true},

@@ -34,7 +34,6 @@ type logFollower struct {
 	query    api.ResourceLogsIn // without a node
 	stopped  map[string]bool    // by node
 	Missing  map[string]string  // by node and resource: the lines that the first response lacked
-	noGrep   map[string]bool    // by node: its host has refused the pattern
 	cursors  map[string]command.Cursors
 	pending  map[string]string // command ID by node
 	retryAt  map[string]time.Time
@@ -73,7 +72,7 @@ func logsPage(r *request) (page, error) {
 			return page{}, err
 		}
 		timeout, r.logs = firstLogsTimeout, &logFollower{
-			query: query, noGrep: map[string]bool{}, Missing: map[string]string{},
+			query: query, Missing: map[string]string{},
 			cursors: map[string]command.Cursors{}, pending: map[string]string{}, retryAt: map[string]time.Time{}, Notes: map[string]string{},
 		}
 	}
@@ -189,9 +188,7 @@ func (f *logFollower) request(r *request, node string) error {
 		return nil
 	}
 	in := f.query
-	if in.Node = node; f.noGrep[node] {
-		in.Grep = ""
-	}
+	in.Node = node
 	if resumed {
 		in.Wait, in.Cursors = followWaitSeconds, map[string]map[string]string{node: cursors}
 	}
@@ -248,10 +245,6 @@ func (f *logFollower) collect(r *request, timeout time.Duration) error {
 }
 
 func (f *logFollower) readResponse(c api.Command) (logs [][]logmerge.Line) {
-	if c.Reason == command.Malformed && f.query.Grep != "" && !f.noGrep[c.Node] {
-		f.noGrep[c.Node] = true
-		return nil
-	}
 	if c.State != command.StateSucceeded {
 		f.fail(c.Node, cmp.Or(c.Message, c.State))
 		return nil
@@ -262,9 +255,6 @@ func (f *logFollower) readResponse(c api.Command) (logs [][]logmerge.Line) {
 		return nil
 	}
 	delete(f.Notes, c.Node)
-	if _, resumed := f.cursors[c.Node]; !resumed && f.query.IsSearch() && !out.Archived {
-		f.Missing[c.Node] = "its host is too old to store the logs of earlier releases"
-	}
 	f.cursors[c.Node] = command.Cursors{}
 	for _, log := range out.Resources {
 		f.cursors[c.Node][log.Resource] = log.Cursor

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -103,10 +102,4 @@ func operationPage(r *request) (page, error) {
 		p.Again, p.Cancel = "", ""
 	}
 	return page{template: "operation", Title: title, Data: p}, nil
-}
-
-// redirectTask serves the links to an earlier release's progress pages. Its tasks were in memory, and ended with that controller.
-func redirectTask(r *request, w http.ResponseWriter) error {
-	r.redirect(w, "/")
-	return nil
 }

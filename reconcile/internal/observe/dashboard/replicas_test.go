@@ -92,8 +92,8 @@ func TestLongActionsAndLogsReachTheReplicas(t *testing.T) {
 	}
 
 	page = root.open("/modules/shop/logs?q=LAST&since=24h&node=n3").await("page", "</b> last")
-	if strings.Contains(page, "</b> first") || !strings.Contains(page, "too old to store the logs of earlier releases") {
-		t.Errorf("want only the matching line, and a note about the host:\n%s", page)
+	if strings.Contains(page, "</b> first") {
+		t.Errorf("want only the matching line:\n%s", page)
 	}
 	root.open("/modules/shop/logs?q=st+LA&node=n2").await("page", "</b> last")
 	root.get("/modules/shop/logs?since=x").wantText("since must be a period")

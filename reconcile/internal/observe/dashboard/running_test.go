@@ -202,10 +202,6 @@ func (h *simulatedHost) execute(order command.Order) command.Answer {
 	defer m.mu.Unlock()
 	switch order.Kind {
 	case command.Logs.Name:
-		if in.Grep != "" && order.Node == "n3" { // like a released host
-			answer.State, answer.Reason = command.StateFailed, command.Malformed
-			break
-		}
 		read, _ := strconv.Atoi(in.Cursors[in.Resources[0]])
 		log := command.Log{Resource: in.Resources[0], Cursor: strconv.Itoa(len(m.log))}
 		for i, line := range m.log[read:] {

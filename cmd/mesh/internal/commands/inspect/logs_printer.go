@@ -58,10 +58,6 @@ func (p *logPrinter) addFirstResponse(c api.Command) command.Cursors {
 	if !ok {
 		p.failed++
 	}
-	var out command.LogsOut
-	if ok && p.search && workload.DecodeCommandResult(c, &out) == nil && !out.Archived {
-		p.PrintError(c.Node + ": the lines of earlier releases are missing, because its host is too old to search them; upgrade the mesh")
-	}
 	if p.awaited--; p.awaited == 0 {
 		p.printLines(p.window.Flush())
 	}
@@ -84,7 +80,10 @@ func (p *logPrinter) addResponse(c api.Command, hold time.Duration) (command.Cur
 	for _, log := range out.Resources {
 		cursors[log.Resource], logs = log.Cursor, append(logs, splitLog(c.Node, log))
 		source := c.Node + " " + log.Resource
-		p.printNote(source, p.describeLog(source, log))
+		if log.Note != "" {
+			log.Note = source + ": " + log.Note
+		}
+		p.printNote(source, log.Note)
 		if log.Cut {
 			p.PrintError(source + ": earlier lines were omitted because of a size limit" + p.adviseOnCut(log))
 		}
@@ -100,19 +99,6 @@ func (p *logPrinter) addResponse(c api.Command, hold time.Duration) (command.Cur
 func (p *logPrinter) adviseOnCut(log command.Log) string {
 	if times := log.LineTimes(); p.search && len(times) > 0 && times[0] != 0 {
 		return "; read them with --until " + time.Unix(0, times[0]).UTC().Format(time.RFC3339Nano)
-	}
-	return ""
-}
-
-// describeLog returns what the user should know about a log, or "".
-func (p *logPrinter) describeLog(source string, log command.Log) string {
-	switch {
-	case log.Note != "":
-		return source + ": " + log.Note
-	case p.timestamps && log.Text != "" && log.Times == nil:
-		return source + ": mesh-host is too old to report the times of lines; upgrade it"
-	case p.timestamps && log.Text == "":
-		return p.lastNotes[source] // an empty response does not show whether the host was upgraded
 	}
 	return ""
 }
