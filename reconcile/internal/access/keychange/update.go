@@ -242,7 +242,7 @@ func (p *pass) send(ctx context.Context, tx pgx.Tx, plan nodePlan) error {
 			return plan.next, nil
 		}
 		var err error
-		generation, err = p.Delivery.Send(ctx, p.c, tx, delivery.Update{Node: plan.node, By: requestedBy, Push: true, Edit: edit})
+		generation, err = p.Delivery.Send(ctx, p.c, tx, delivery.Update{Node: plan.node, By: requestedBy, Edit: edit})
 		if err != nil {
 			return err
 		}
