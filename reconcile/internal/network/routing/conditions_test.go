@@ -8,7 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -231,6 +234,11 @@ func TestMigrationReleasesGuardsAndOpensNoRoute(t *testing.T) {
 		if err != nil || got != want {
 			t.Errorf("users in %s = %q, %v; want %q", table, got, err, want)
 		}
+	}
+	for _, id := range []string{"guard", "guarded", "plain", "removed"} {
+		m.Transact(func(tx pgx.Tx) error {
+			return m.Host.Context().Secrets.Put(t.Context(), tx, extension.Secret{Name: "ingress/password/" + id}, []byte("hash"))
+		})
 	}
 	exec(`INSERT INTO mesh.route_passwords (id, previews, target, host, path, username, salt) VALUES
   ('guard', false, 'shop', 'conditions-need-a-newer-controller.mesh.invalid', '', '::', 's'),
