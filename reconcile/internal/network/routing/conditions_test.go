@@ -235,9 +235,10 @@ func TestMigrationReleasesGuardsAndOpensNoRoute(t *testing.T) {
 			t.Errorf("users in %s = %q, %v; want %q", table, got, err, want)
 		}
 	}
+	store := m.secretStore()
 	for _, id := range []string{"guard", "guarded", "plain", "removed"} {
 		m.Transact(func(tx pgx.Tx) error {
-			return m.Host.Context().Secrets.Put(t.Context(), tx, extension.Secret{Name: "ingress/password/" + id}, []byte("hash"))
+			return store.Put(t.Context(), tx, extension.Secret{Name: "ingress/password/" + id}, []byte("hash"))
 		})
 	}
 	exec(`INSERT INTO mesh.route_passwords (id, previews, target, host, path, username, salt) VALUES

@@ -18,8 +18,13 @@ import (
 	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
+// secretStore returns a store that adds no extension's prefix to names.
+func (m *mesh) secretStore() *secrets.Secrets {
+	return secrets.New(secrets.Config{Key: must(hkdf.Key(sha256.New, m.Config.DeclarationKey.Seed(), nil, "mesh-kept-secrets/1", 32))})
+}
+
 func (m *mesh) replaceKeys() {
-	store := secrets.New(secrets.Config{Key: must(hkdf.Key(sha256.New, m.Config.DeclarationKey.Seed(), nil, "mesh-kept-secrets/1", 32))})
+	store := m.secretStore()
 	m.Transact(func(tx pgx.Tx) error { return routing.ReplaceKeys(m.T.Context(), tx, store) })
 	m.Transact(func(tx pgx.Tx) error {
 		return m.Host.Context().Work.Enqueue(m.T.Context(), tx, "ingress.sync", "all", time.Time{})
