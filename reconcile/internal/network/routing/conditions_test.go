@@ -220,6 +220,7 @@ func TestMigrationReleasesGuardsAndOpensNoRoute(t *testing.T) {
 	m := newMesh(t)
 	m.build("shop", shopHost, "")
 	m.restrict(shopRoutes, elsewhere)
+	m.deploy("ingress", "n2", "n3")
 	m.deploy("shop", "n1")
 	exec := func(sql string) {
 		t.Helper()
