@@ -225,7 +225,10 @@ func seenGeneration(m *mesh, node string) (generation int64) {
 func TestFailedApplyIsReportedAndRetriedByPush(t *testing.T) {
 	m := newMesh(t)
 	n, d := m.pushWebToNewNode()
-	n.Report(func(r *schema.Report) { r.Seen, r.Outcome, r.Cause = d.Generation, "failed", "web/run: exit 1" })
+	n.Report(func(r *schema.Report) {
+		r.Seen = d.Generation
+		reconciletest.Failed(r, "failed", "web/run", "exit 1", schema.Fault{})
+	})
 	watch := mustCall(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": d.Generation}})
 	waitUntil(t, "the failure is seen", func() bool {
 		watch = mustCall(m, api.DeliveryWatch, api.DeliveryWatchIn{Generations: map[string]int64{"n1": d.Generation}})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -80,7 +81,9 @@ func TestRolloutPausesOnFailureAndResumes(t *testing.T) {
 	id := m.startRollout("50%", 0)
 	declaration := n1.nextDeclaration()
 	n1.Report(func(r *schema.Report) {
-		r.Seen, r.Outcome, r.Cause, r.Capabilities = declaration.Generation, "failed", "web/run: it ended", []string{"container-runtime"}
+		r.Seen = declaration.Generation
+		r.Capabilities = []string{"container-runtime"}
+		reconciletest.Failed(r, "failed", "web/run", "it ended", schema.Fault{})
 	})
 	if r := m.waitForRolloutState(id, api.RolloutPaused); r.Message == "" || r.Nodes[1].State != api.RolloutWaiting {
 		t.Errorf("paused rollout = %+v, want a message and n2 waiting", r)

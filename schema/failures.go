@@ -3,11 +3,9 @@ package schema
 import (
 	"encoding/json"
 	"slices"
-	"strings"
 )
 
-// InventoryFailures is the key in [Report.Inventory] for the node's [Failures]. Older hosts omit it, so read it with
-// [Report.Failures]. It is not a field of the report, because older controllers reject reports with unknown fields.
+// InventoryFailures is the key in [Report.Inventory] for the node's [Failures].
 const InventoryFailures = "failures"
 
 // Failures identifies the resources that a report's messages are about.
@@ -39,30 +37,13 @@ func (f Failures) Blame(resources []ResourceStatus, module string) (blamed Resou
 	return blamed
 }
 
-// Failures returns the report's section on failures, or infers it if an older host sent the report.
+// Failures returns the report's section on failures.
 func (r Report) Failures() Failures {
 	var f Failures
-	if json.Unmarshal(r.Inventory[InventoryFailures], &f) != nil {
-		return r.inferFailures()
-	}
+	_ = json.Unmarshal(r.Inventory[InventoryFailures], &f) // absent from an excerpt
+
 	if r.Cause == "" { // a reader may have cleared an outdated cause
 		f.Resource = ""
-	}
-	return f
-}
-
-// inferFailures reads the messages of hosts that send no [InventoryFailures]. No other code may interpret them.
-func (r Report) inferFailures() Failures {
-	var f Failures
-	if id, _, found := strings.Cut(r.Cause, ": "); found && strings.Contains(id, "/") && !strings.Contains(id, " ") {
-		f.Resource = id
-	}
-	for _, status := range r.Resources {
-		for _, prefix := range []string{"rolled back: ", "put back: ", "put back with "} { // the first release wrote "put back"
-			if strings.HasPrefix(status.Message, prefix) {
-				f.RolledBack = append(f.RolledBack, status.ID)
-			}
-		}
 	}
 	return f
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // InventoryFaults is a key in [Report.Inventory]. Its value maps a resource's ID to the [Fault] behind the resource's
-// message. For a resource without a message, the fault describes its last exit. Older hosts omit the key.
+// message. For a resource without a message, the fault describes its last exit.
 const InventoryFaults = "faults"
 
 // Fault is the cause of a failure, for programs. The message that it accompanies describes it for people.
@@ -36,7 +36,7 @@ const (
 
 // Faults returns the report's section on faults, keyed by resource ID.
 func (r Report) Faults() (all map[string]Fault) {
-	_ = json.Unmarshal(r.Inventory[InventoryFaults], &all) // absent from an older host's report
+	_ = json.Unmarshal(r.Inventory[InventoryFaults], &all) // absent from an excerpt
 	return all
 }
 

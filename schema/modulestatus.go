@@ -3,11 +3,12 @@ package schema
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"time"
 )
 
 // InventoryModules is a key in a report's inventory. Its value maps each module's name to its [ModuleStatus].
-// Older hosts omit it, so read it with [Report.ModuleOutcome] and [Report.ReadyModules].
+// Read it with [Report.ModuleOutcome] and [Report.ReadyModules].
 const InventoryModules = "modules"
 
 // ModuleStatus is the state of one module on a node.
@@ -72,10 +73,13 @@ func (r Report) moduleOutcome(statuses map[string]ModuleStatus, module string, g
 		return "applied", ""
 	case r.Outcome == "" || r.Refused > 0:
 		return "", ""
-	case reported: // the host failed before it reached the module
-		return r.Outcome, r.Cause
 	}
-	return r.inferModuleOutcome(module)
+	culprit := r.Failures().Module()
+	isOfCulprit := func(s ResourceStatus) bool { return ModuleOf(s.ID) == culprit }
+	if !reported && culprit != module && slices.ContainsFunc(r.Resources, isOfCulprit) {
+		return "applied", "" // the host has removed the module, or never had it
+	}
+	return r.Outcome, r.Cause // the host failed before it reached the module
 }
 
 // RefusedGrants returns [ModuleStatus.RefusedGrants] for a provider.
@@ -91,28 +95,6 @@ func (r Report) ModuleWarning(module string) string {
 	}
 	status, _ := r.moduleStatus(module)
 	return status.Warning
-}
-
-// inferModuleOutcome decides from the resource statuses whether the node's failure concerns a module.
-func (r Report) inferModuleOutcome(module string) (outcome, cause string) {
-	failures := r.Failures()
-	culprit := failures.Module()
-	if culprit == module {
-		return r.Outcome, r.Cause
-	}
-	outcome, cause = r.Outcome, r.Cause
-	for _, status := range r.Resources {
-		switch owner := ModuleOf(status.ID); {
-		case owner == culprit:
-			outcome, cause = "applied", ""
-		case owner != module:
-		case failures.IsRolledBack(status.ID):
-			return "rolled-back", status.ID + ": " + status.Message
-		case status.Failing(), status.Message != "":
-			return "failed", status.ID + ": " + status.Message
-		}
-	}
-	return outcome, cause
 }
 
 // ReadyModules reports, for each module in the report, whether a version of it runs on the node and is healthy.

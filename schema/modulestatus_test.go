@@ -5,7 +5,10 @@ import (
 	"testing"
 )
 
-func TestModuleOutcomeOfAnOlderHost(t *testing.T) {
+func TestModuleOutcomeWithoutModuleStatus(t *testing.T) {
+	blame := func(id string) map[string]json.RawMessage {
+		return map[string]json.RawMessage{InventoryFailures: []byte(`{"resource": "` + id + `"}`)}
+	}
 	resources := []ResourceStatus{{ID: "web/c", Phase: "running"}, {ID: "db/c", Phase: "failed", Message: "exited"}}
 	for name, c := range map[string]struct {
 		report Report
@@ -15,8 +18,8 @@ func TestModuleOutcomeOfAnOlderHost(t *testing.T) {
 		"in progress":        {Report{Seen: 2, Applied: 1}, ""},
 		"later generation":   {Report{Seen: 3, Applied: 3, Outcome: "applied"}, "applied"},
 		"refused":            {Report{Seen: 1, Refused: 2, Outcome: "refused"}, "refused"},
-		"own failure":        {Report{Seen: 2, Outcome: "rolled-back", Cause: "web/c: exited"}, "rolled-back"},
-		"another's failure":  {Report{Seen: 2, Outcome: "failed", Cause: "db/c: exited"}, "applied"},
+		"own failure":        {Report{Seen: 2, Outcome: "rolled-back", Cause: "exited", Inventory: blame("web/c")}, "rolled-back"},
+		"another's failure":  {Report{Seen: 2, Outcome: "failed", Cause: "exited", Inventory: blame("db/c")}, "applied"},
 		"the node's failure": {Report{Seen: 2, Outcome: "failed", Cause: "disk full"}, "failed"},
 	} {
 		c.report.Resources = resources

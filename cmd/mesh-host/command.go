@@ -207,12 +207,13 @@ func (o *options) printStatus(cmd *cobra.Command, _ []string) error {
 		return printJSON(cmd.OutOrStdout(), report)
 	}
 	out := cmd.OutOrStdout()
+	faults := report.Faults()
 	for _, r := range report.Resources {
 		fmt.Fprintf(out, "%-10s %-10s %s", r.Phase, r.Type, r.ID)
 		if r.Restarts > 0 {
 			fmt.Fprintf(out, " (%d restarts)", r.Restarts)
 		}
-		for _, note := range []string{r.Drift, r.Message} {
+		for _, note := range []string{r.Drift, schema.JoinOutput(r.Message, faults[r.ID].Output)} {
 			if note != "" {
 				fmt.Fprintf(out, ": %s", note)
 			}
@@ -316,12 +317,13 @@ func (o *options) applyDeclaration(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return reportApplyOutcome(cmd.OutOrStdout(), outcome, cause)
+	return reportApplyOutcome(cmd.OutOrStdout(), outcome, cause, h.Report(cmd.Context()))
 }
 
-func reportApplyOutcome(w io.Writer, outcome, cause string) error {
+func reportApplyOutcome(w io.Writer, outcome, cause string, report schema.Report) error {
 	if outcome != host.OutcomeApplied {
-		return fmt.Errorf("%s: %s", outcome, cause)
+		fault := report.ModuleFault(report.Failures().Module())
+		return fmt.Errorf("%s: %s", outcome, schema.JoinOutput(cause, fault.Output))
 	}
 	_, err := fmt.Fprintln(w, outcome)
 	return err
@@ -339,7 +341,7 @@ func (o *options) awaitGeneration(cmd *cobra.Command, generation int64) error {
 			return fmt.Errorf("the declaration (generation %d) was superseded by generation %d before its result was reported", generation, r.Seen)
 		}
 		if r.Outcome != "" {
-			return reportApplyOutcome(cmd.OutOrStdout(), r.Outcome, r.Cause)
+			return reportApplyOutcome(cmd.OutOrStdout(), r.Outcome, r.Cause, r)
 		}
 		if !backoff.Sleep(cmd.Context(), 200*time.Millisecond) {
 			return cmd.Context().Err()

@@ -57,7 +57,8 @@ func (m *shopMesh) apply(node *reconciletest.Machine, d schema.Declaration) {
 	node.Report(func(r *schema.Report) {
 		r.Capabilities = shopHostCapabilities
 		if node.Name == m.broken && d.Modules["shop"] != "" {
-			r.Seen, r.Outcome, r.Cause = d.Generation, "failed", "shop/run: exited with code 1"
+			r.Seen = d.Generation
+			reconciletest.Failed(r, "failed", "shop/run", "exited with code 1", schema.Fault{})
 			return
 		}
 		reconciletest.Applied(r, d)

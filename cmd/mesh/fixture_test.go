@@ -248,6 +248,9 @@ func startFakeHost(n *reconciletest.Machine, apply func(schema.Declaration) stri
 		n.Report(func(r *schema.Report) {
 			if r.Cause = apply(d); r.Cause != "" {
 				r.Seen, r.Applied, r.Outcome = d.Generation, applied, "failed"
+				if resource, message, found := strings.Cut(r.Cause, ": "); found && strings.Contains(resource, "/") {
+					reconciletest.Failed(r, r.Outcome, resource, message, schema.Fault{})
+				}
 				return
 			}
 			reconciletest.Applied(r, d)

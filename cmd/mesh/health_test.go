@@ -13,6 +13,8 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/commands/inspect"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
+	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -205,6 +207,11 @@ func TestApplicationOutputNeedsThePermissionForLogs(t *testing.T) {
 	m.run("operator", "grant", "neighbour", "deployer", "--on", "module/shop").wantExit(exitDone)
 	assertHidden := func() {
 		t.Helper()
+		reader := extension.Caller{Name: "viewer", Actions: []string{api.OperationList.Action}}
+		listed, err := m.Host.Invoke(t.Context(), reader, "operations/list", []byte("{}"))
+		if text, _ := json.Marshal(listed); err != nil || strings.Contains(string(text), output) {
+			t.Errorf("operations = %s, error = %v; want a result without %s", text, err, output)
+		}
 		for _, command := range []string{
 			"status", "status web", "why web", "ps", "module show web", "module ls", "history web", "history n1", "node show n1", "node ls",
 			"events", "doctor", "trace web", "plan",
@@ -217,10 +224,9 @@ func TestApplicationOutputNeedsThePermissionForLogs(t *testing.T) {
 		}
 	}
 
-	t.Log("an older host reports a crash as the bare end of the log")
+	t.Log("a host reports a crash")
 	m.report(func(r *schema.Report, _ schema.Declaration) {
-		setFault(r, "web", "failing", output+" one\n"+output+" two", schema.Fault{})
-		delete(r.Inventory, schema.InventoryFaults)
+		setFault(r, "web", "failing", "process does not stay up", schema.Fault{Reason: schema.FaultExited, Output: output + " one\n" + output + " two"})
 	})
 	m.awaitEvents(1, "module.failing", "module/web")
 	assertHidden()
@@ -229,14 +235,25 @@ func TestApplicationOutputNeedsThePermissionForLogs(t *testing.T) {
 		owner.run(strings.Fields(command)...).wantStdout(output + " one")
 	}
 
+	t.Log("a restart fails, and a host of release 0.6 appends output to the result")
+	m.node.Execute(func(order command.Order) command.Answer {
+		failed := command.Restarted{Resource: "web/run", State: command.StateFailed, Message: "unhealthy; output: " + output}
+		result, _ := json.Marshal(command.RestartOut{Resources: []command.Restarted{failed}})
+		return command.Answer{ID: order.ID, State: command.StateFailed, Message: "web/run: " + failed.Message, Result: result}
+	})
+	owner.run("restart", "web", "-y").wantExit(exitFailed).wantStdout("unhealthy\n    | " + output)
+	assertHidden()
+
 	t.Log("a deploy is rolled back")
 	broken := builtResult("web", "2", nil)
 	m.Hold(broken)
 	m.report(func(r *schema.Report, d schema.Declaration) {
 		if d.Modules["web"] == broken.Digest {
-			const cause = "process keeps restarting, last exit code 1; output: " + output
-			r.Applied, r.AppliedHash, r.Outcome, r.Cause = d.Generation-1, "", api.NodeRolledBack, "web/run: "+cause
-			setFault(r, "web", "running", "rolled back: "+cause, schema.Fault{Reason: schema.FaultExited, ExitCode: new(1)})
+			const cause = "process keeps restarting, last exit code 1"
+			fault := schema.Fault{Reason: schema.FaultExited, ExitCode: new(1), Output: output}
+			r.Applied, r.AppliedHash = d.Generation-1, ""
+			setFault(r, "web", "running", "rolled back: "+cause, fault)
+			reconciletest.Failed(r, api.NodeRolledBack, "web/run", cause, fault)
 		}
 	})
 	m.run("deploy", "web", "-y").wantExit(exitPartly).wantStderr("last exit code 1", "| "+output)
@@ -245,16 +262,45 @@ func TestApplicationOutputNeedsThePermissionForLogs(t *testing.T) {
 	viewer.run("why", "web").wantStdout("was rolled back", "last exit code 1")
 	owner.run("why", "web").wantStdout("| " + output)
 
+	t.Log("a host of release 0.6 appends output to its messages")
+	m.node.Protocol = 0
+	m.report(func(r *schema.Report, d schema.Declaration) {
+		const cause = "process keeps restarting, last exit code 1; last output: " + output + " three\n" + output + "; output: x"
+		r.Applied, r.AppliedHash = d.Generation-1, ""
+		setFault(r, "web", "failing", cause, schema.Fault{Reason: schema.FaultExited})
+		reconciletest.Failed(r, api.NodeFailed, "web/run", cause, schema.Fault{})
+		r.Inventory[schema.InventoryModules], _ = json.Marshal(map[string]schema.ModuleStatus{"web": {Outcome: r.Outcome, Cause: r.Cause}})
+	})
+	assertHidden()
+	for _, command := range []string{"status web", "node show n1"} {
+		owner.run(strings.Fields(command)...).wantStdout(output + " three")
+	}
+
 	t.Log("an older controller stored output in its messages")
 	m.exec(`
-UPDATE mesh.releases SET status = replace(status::text, 'exit code 1', 'exit code 1; last output: APP-OUTPUT')::jsonb;
+UPDATE mesh.operations SET status = replace(status::text, 'unhealthy', 'unhealthy; output: APP-OUTPUT')::jsonb;
+UPDATE mesh.releases SET status = replace(status::text, 'exit code 1', 'exit code 1; last output: APP-OUTPUT \"a\"\nAPP-OUTPUT; output: b\\')::jsonb
+  || '{"reason": "kept; output: as typed", "warnings": ["first; output: APP-OUTPUT", "second; it wrote last: APP-OUTPUT"]}';
 UPDATE mesh.outbox SET data = replace(data::text, 'exit code 1', 'exit code 1; it wrote: APP-OUTPUT')::jsonb;
 UPDATE mesh.outbox SET data = '{"cause": "web/run: APP-OUTPUT"}' WHERE type = 'node.failing';
-UPDATE mesh.declarations SET cause = cause || '; output: APP-OUTPUT' WHERE cause <> '';
-UPDATE mesh.rejected_versions SET cause = cause || '; output: APP-OUTPUT'`)
+UPDATE mesh.declarations SET cause = cause || E'; output: x\nAPP-OUTPUT' WHERE cause <> '';
+UPDATE mesh.rejected_versions SET cause = cause || '; output: APP-OUTPUT';
+UPDATE mesh.reports SET cause = 'web/run: unhealthy; it wrote: APP-OUTPUT', body = body - 'inventory' || '{
+  "cause": "web/run: unhealthy; it wrote: APP-OUTPUT", "resources": [
+    {"id": "shop/run", "type": "container", "phase": "failing", "message": "APP-OUTPUT"},
+    {"id": "web/run", "type": "container", "phase": "running", "message": "put back: unhealthy; it wrote: APP-OUTPUT"}]}'`)
+	for _, migration := range slices.Repeat(m.Host.Migrations(), 2) {
+		if strings.HasSuffix(migration.Name, "_remove_output") {
+			m.exec("SET LOCAL search_path = mesh;\n" + migration.SQL)
+		}
+	}
 	assertHidden()
 	viewer.run("history", "web").wantStdout("last exit code 1")
-	m.run("events", "-o", "json").wantStdout("it wrote: "+output, "web/run: "+output)
+	viewer.run("history", "web", "-o", "json").wantStdout("kept; output: as typed", `"first"`, `"second"`)
+	viewer.run("node", "show", "n1").wantStdout("process does not stay up", "put back: unhealthy")
+	if node := m.Node("n1"); node.FailedResource != "web/run" {
+		t.Errorf("failed resource = %q, want web/run", node.FailedResource)
+	}
 }
 
 func TestFullDiskFailsDeployWithItsCause(t *testing.T) {

@@ -39,8 +39,8 @@ func newMeshWithFailingSiteModule(t *testing.T, fail func(r *schema.Report, now 
 				{ID: "web/run", Type: "container", Phase: "running"},
 			}
 			if d.Generation > 1 {
-				r.Cause = "site/run: unhealthy"
 				fail(r, d)
+				reconciletest.Failed(r, r.Outcome, "site/run", "unhealthy", schema.Fault{})
 			}
 		})
 	})
@@ -55,7 +55,7 @@ func newMeshWithFailingSiteModule(t *testing.T, fail func(r *schema.Report, now 
 func TestRolledBackReleaseInWhyStatusAndPlan(t *testing.T) {
 	good := siteModule("1").Digest
 	m := newMeshWithFailingSiteModule(t, func(r *schema.Report, d schema.Declaration) {
-		r.Outcome, r.Resources[1].Message = api.NodeRolledBack, "put back: unhealthy" // older mesh-host versions report "put back" instead of "rolled back"
+		r.Outcome, r.Resources[1].Message = api.NodeRolledBack, "rolled back: unhealthy"
 		r.Inventory = map[string]json.RawMessage{schema.InventoryReleases: fmt.Appendf(nil, `{"site":%q,"web":%q}`, good, d.Modules["web"])}
 	})
 	m.run("assign", "site", "--node", "n1", "--set", "v=2").wantExit(exitDone)

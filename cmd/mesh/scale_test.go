@@ -43,7 +43,8 @@ func newProcessMesh(t *testing.T) *processMesh {
 			r.Capabilities = shopHostCapabilities
 			r.Inventory = map[string]json.RawMessage{schema.InventoryCapacity: json.RawMessage(`{"cpu": 4000, "memory": 4294967296}`)}
 			if slices.ContainsFunc(d.Resources, func(r schema.Resource) bool { return r.ID == "shop/worker.5" }) {
-				r.Seen, r.Outcome, r.Cause = d.Generation, "failed", "shop/worker.5: exited with code 1"
+				r.Seen = d.Generation
+				reconciletest.Failed(r, "failed", "shop/worker.5", "exited with code 1", schema.Fault{})
 				return
 			}
 			reconciletest.Applied(r, d)

@@ -22,6 +22,8 @@ type Restarted struct {
 	State    string `json:"state"`
 	Message  string `json:"message,omitempty"`
 	Millis   int64  `json:"millis,omitempty"`
+	// Output is the end of a failed resource's log. The API returns it only to callers that have mesh:resources:logs on the module.
+	Output string `json:"output,omitempty"`
 }
 
 // Values of [Restarted.State], in addition to [StateFailed].

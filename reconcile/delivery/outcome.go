@@ -4,24 +4,11 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
-	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
 )
-
-// normalizeRollbackMessages replaces the message prefix "put back", which older hosts send, with
-// "rolled back". It only affects how messages are displayed.
-func normalizeRollbackMessages(statuses []schema.ResourceStatus) {
-	for i, status := range statuses {
-		if rest, ok := strings.CutPrefix(status.Message, "put back"); ok {
-			// Older hosts write "put back" instead of "rolled back". If another resource caused the rollback,
-			// they write "put back: put back". Convert both forms to a single "rolled back".
-			statuses[i].Message = "rolled back" + strings.TrimPrefix(rest, ": put back")
-		}
-	}
-}
 
 // generationOutcome returns the outcome of the push with the given generation number, or "" if the node's
 // last report does not cover that push.

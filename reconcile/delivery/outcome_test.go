@@ -35,33 +35,25 @@ func TestPushReportsOnlyItsOwnGeneration(t *testing.T) {
 	}
 }
 
-func TestFailureIsAttributedToItsModuleForEveryHostVersion(t *testing.T) {
+func TestFailureIsAttributedToItsModuleWhateverTheWording(t *testing.T) {
 	t.Parallel()
-	for name, test := range map[string]struct{ cause, message, section string }{
-		"first release":    {"web/run: unhealthy", "put back: unhealthy", ""},
-		"previous release": {"web/run: unhealthy", "rolled back: unhealthy", ""},
-		"any wording":      {"db/run: is not the cause", "undone", `{"resource":"web/run","rolledBack":["web/run"]}`},
-	} {
-		report := schema.Report{
-			Seen: 2, Applied: 1, Outcome: api.NodeFailed, Cause: test.cause,
-			Resources: []schema.ResourceStatus{{ID: "db/run", Phase: "running"}, {ID: "web/run", Phase: "running", Message: test.message}},
-		}
-		if test.section != "" {
-			report.Inventory = map[string]json.RawMessage{schema.InventoryFailures: json.RawMessage(test.section)}
-		}
-		f := statusRow{
-			Pushed: 2, Report: &report, Running: map[string]string{"db": "1", "web": "1"}, PushedModules: map[string]string{"db": "2", "web": "2"},
-		}.toStatus()
-		node := f.toAPINode(f.received)
-		if web, db := node.On("web"), node.On("db"); node.FailedResource != "web/run" || web.Outcome != api.NodeRolledBack || db.Running != "2" {
-			t.Errorf("%s: node = %+v, want web/run failed, web rolled back and db updated", name, node)
-		}
-		for module, want := range map[string]string{"web": test.cause, "db": ""} {
-			scope := extension.Scope{Limited: true, Resources: map[extension.Resource]bool{{Type: "module", ID: module}: true}}
-			limited := ObservedNode{Node: f.toAPINode(f.received)}.limitToModules(scope)
-			if limited.Cause != want || (limited.FailedResource == "") != (want == "") {
-				t.Errorf("%s: limited to %s, cause = %q about %q, want %q", name, module, limited.Cause, limited.FailedResource, want)
-			}
+	report := schema.Report{
+		Seen: 2, Applied: 1, Outcome: api.NodeFailed, Cause: "db/run: is not the cause",
+		Resources: []schema.ResourceStatus{{ID: "db/run", Phase: "running"}, {ID: "web/run", Phase: "running", Message: "undone"}},
+		Inventory: map[string]json.RawMessage{schema.InventoryFailures: []byte(`{"resource":"web/run","rolledBack":["web/run"]}`)},
+	}
+	f := statusRow{
+		Pushed: 2, Report: &report, Running: map[string]string{"db": "1", "web": "1"}, PushedModules: map[string]string{"db": "2", "web": "2"},
+	}.toStatus()
+	node := f.toAPINode(f.received)
+	if web, db := node.On("web"), node.On("db"); node.FailedResource != "web/run" || web.Outcome != api.NodeRolledBack || db.Running != "2" {
+		t.Errorf("node = %+v, want web/run failed, web rolled back and db updated", node)
+	}
+	for module, want := range map[string]string{"web": report.Cause, "db": ""} {
+		scope := extension.Scope{Limited: true, Resources: map[extension.Resource]bool{{Type: "module", ID: module}: true}}
+		limited := ObservedNode{Node: f.toAPINode(f.received)}.limitToModules(scope)
+		if limited.Cause != want || (limited.FailedResource == "") != (want == "") {
+			t.Errorf("limited to %s, cause = %q about %q, want %q", module, limited.Cause, limited.FailedResource, want)
 		}
 	}
 }

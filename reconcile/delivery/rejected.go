@@ -13,7 +13,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/work"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // RolledBack is the reason code for a module whose pending version failed before.
@@ -108,7 +107,6 @@ func matchRejection(rejections []rejection, next splice.State, content string) *
 }
 
 func failedBefore(module, cause string) *api.Blocked {
-	cause, _ = schema.CutOutput(cause) // older controllers stored it with the application's output
 	line, _, _ := strings.Cut(cause, "\n")
 	return &api.Blocked{
 		Module: module, Reason: RolledBack, Message: "its new version failed before: " + line,

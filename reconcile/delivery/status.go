@@ -142,7 +142,6 @@ func (r statusRow) toStatus() nodeStatus {
 	if r.Report != nil {
 		f.hasReport, f.report, f.received = true, storedreport.WithoutStaleResults(*r.Report, r.PushedEpoch, r.Pushed, r.PushedHash), timeOrZero(r.ReceivedAt)
 		f.failures, f.unsaved = f.report.Failures(), f.report.Unsaved()
-		normalizeRollbackMessages(f.report.Resources)
 	}
 	return f
 }

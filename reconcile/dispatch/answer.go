@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -11,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // HandleResponse records a host's response to a command. It is an [inventory.Topic] handler, so the sender is
@@ -28,6 +30,9 @@ func HandleResponse(ctx context.Context, c *extension.Context, node string, d bu
 	if !trusted {
 		return inventory.Refuse(ctx, c.Store, d, fmt.Sprintf("%s did not sign this answer to command %s", node, answer.ID))
 	}
+	if answer.State == command.StateFailed {
+		separateRestartOutput(&answer)
+	}
 	return c.Transact(ctx, func(tx pgx.Tx) error {
 		switch answer.State {
 		case command.StateAccepted:
@@ -43,4 +48,19 @@ UPDATE mesh.commands SET state = $3, accepted_at = mesh.mesh_now(), note = '' WH
 		}
 		return inventory.Refuse(ctx, c.Store, d, fmt.Sprintf("invalid command state %q in host response", answer.State))
 	})
+}
+
+// separateRestartOutput moves the application output that a 0.6 host appends to the messages of a failed restart to
+// [command.Restarted.Output].
+func separateRestartOutput(answer *command.Answer) {
+	answer.Message, _ = schema.CutOutput(answer.Message)
+	var result command.RestartOut
+	_ = json.Unmarshal(answer.Result, &result) // other results have no such messages
+	for i, resource := range result.Resources {
+		if message, output := schema.CutOutput(resource.Message); output != "" {
+			result.Resources[i].Message = message
+			result.Resources[i].Output = output
+			answer.Result, _ = json.Marshal(result) // this type always marshals
+		}
+	}
 }

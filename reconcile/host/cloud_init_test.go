@@ -62,8 +62,8 @@ func TestHostReportsVMUntilItsAgentStarts(t *testing.T) {
 func TestFailureOfCloudInitOmitsTheConsole(t *testing.T) {
 	failure := faultError{errCloudInitFailed, schema.Fault{}}
 	for _, tail := range []string{"host keys\n" + vm.CloudInitFailedHeading + "no such file\n", "no such file"} {
-		if got, want := withLogTail(failure, tail).Error(), "cloud-init failed in the guest; output: no such file"; got != want {
-			t.Errorf("error with the log %q = %q, want %q", tail, got, want)
+		if got, want := outputOf(withLogTail(failure, tail)), "no such file"; got != want {
+			t.Errorf("output with the log %q = %q, want %q", tail, got, want)
 		}
 	}
 }

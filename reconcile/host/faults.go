@@ -18,16 +18,15 @@ type faultError struct {
 
 func (e faultError) Unwrap() error { return e.error }
 
-// faultOf returns the kind of an error, or the zero value if it is unknown.
+// faultOf returns the kind of an error, if it is known, and the application's output.
 func faultOf(err error) schema.Fault {
-	var known faultError
-	switch {
-	case errors.As(err, &known):
-		return known.fault
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return schema.Fault{Reason: schema.FaultDiskFull}
+	known, ok := errors.AsType[faultError](err)
+	fault := known.fault
+	if !ok && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) {
+		fault.Reason = schema.FaultDiskFull
 	}
-	return schema.Fault{}
+	fault.Output = outputOf(err)
+	return fault
 }
 
 // exitFault describes the process's last exit.

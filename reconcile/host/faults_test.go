@@ -60,7 +60,9 @@ func TestLongExitsAreReportedWithTheirCause(t *testing.T) {
 	report := c.awaitReport("the pass has ended", func(r schema.Report) bool { return r.Outcome != "" })
 	_, cause := report.ModuleOutcome("starved", 1)
 	assertContains(t, "cause of the failed update", cause, "starved/c: "+outOfMemory)
-	assertEqual(t, "fault of the failed update", report.ModuleFault("starved"),
+	fault := report.ModuleFault("starved")
+	fault.Output = "" // depends on when the kernel killed it
+	assertEqual(t, "fault of the failed update", fault,
 		schema.Fault{Reason: schema.FaultOutOfMemory, ExitCode: new(137), MemoryLimit: smallMemoryLimit})
 
 	for _, r := range []schema.Resource{hungry, killed, quitter} {
@@ -71,7 +73,7 @@ func TestLongExitsAreReportedWithTheirCause(t *testing.T) {
 			return s.Phase == host.PhaseRunning && s.Restarts == 1 && s.LastExit != nil
 		}
 		return runsAgain(statusIn(r, hungry.ID)) && runsAgain(statusIn(r, killed.ID)) && statusIn(r, quitter.ID).Phase == host.PhaseFailed
-	}).SeparateOutput()
+	})
 	faults := report.Faults()
 	assertEqual(t, "message after a kill for memory", statusIn(report, hungry.ID).Message, outOfMemory+"; restarted once")
 	assertEqual(t, "reason after a kill for memory", faults[hungry.ID].Reason, schema.FaultOutOfMemory)

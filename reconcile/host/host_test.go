@@ -327,6 +327,13 @@ func (n *node) converge() (outcome, cause string) {
 	defer cancel()
 	outcome, cause, err := n.host.Converge(ctx)
 	check(n.t, err)
+	if _, output := schema.CutOutput(cause); output != "" {
+		n.t.Errorf("cause = %q, want no application output", cause)
+	}
+	if outcome != host.OutcomeApplied { // as mesh-host apply prints it
+		report := n.host.Report(ctx)
+		cause = schema.JoinOutput(cause, report.ModuleFault(report.Failures().Module()).Output)
+	}
 	return outcome, cause
 }
 

@@ -1,7 +1,8 @@
 package host
 
 import (
-	"fmt"
+	"cmp"
+	"errors"
 	"regexp"
 	"strings"
 )
@@ -9,22 +10,35 @@ import (
 // tailLines is the number of log lines reported when a container fails.
 const tailLines = 20
 
-// withLogTail appends the end of a log to err. It also copies the last log line, which usually states the
-// cause, into the message's first line, because CLI tables show only the first line. The controller separates the two
-// again with [schema.CutOutput], so do not reword the text between them.
+// outputError is an error with the application output that explains it. Its message omits the output.
+type outputError struct {
+	error
+	output string
+}
+
+func (e outputError) Unwrap() error { return e.error }
+
+// outputOf returns the application output that accompanies an error, or "".
+func outputOf(err error) string {
+	found, _ := errors.AsType[outputError](err)
+	return found.output
+}
+
+// withLogTail attaches the end of a log to err, after any output that err already has.
 func withLogTail(err error, tail string) error {
-	tail = strings.TrimSpace(withoutConsole(err, tail))
-	if tail == "" {
-		return err
+	return outputError{err, concatOutput(outputOf(err), formatLogTail(withoutConsole(err, tail)))}
+}
+
+func concatOutput(first, second string) string { return strings.TrimSpace(first + "\n" + second) }
+
+// formatLogTail returns the end of a log as [schema.Fault.Output]. It copies the line that most likely states the cause to the
+// top, because CLI tables show only the first line.
+func formatLogTail(tail string) string {
+	tail = strings.TrimSpace(tail)
+	if !strings.Contains(tail, "\n") {
+		return tail
 	}
-	if fatal := findCrashLine(tail); fatal != "" {
-		return fmt.Errorf("%w; output: %s\n%s", err, fatal, tail)
-	}
-	before, last, multiline := cutLastLine(tail)
-	if !multiline {
-		return fmt.Errorf("%w; output: %s", err, last)
-	}
-	return fmt.Errorf("%w; last output: %s\n%s\n%s", err, last, before, last)
+	return cmp.Or(findCrashLine(tail), lastLine(tail)) + "\n" + tail
 }
 
 // nodeErrorLine matches the line on which Node.js names an uncaught error, such as "TypeError: ...".
@@ -33,8 +47,7 @@ var nodeErrorLine = regexp.MustCompile(`^\w*Error( \[\w+\])?: `)
 // findCrashLine returns the first line of the last Go panic or uncaught Node.js error in text, or "". It is
 // more useful than the end of the stack trace.
 func findCrashLine(text string) string {
-	_, last, _ := cutLastLine(text)
-	nodeCrashed := strings.HasPrefix(last, "Node.js v") // Node.js ends a crash report with its version
+	nodeCrashed := strings.HasPrefix(lastLine(text), "Node.js v") // Node.js ends a crash report with its version
 	found := ""
 	for line := range strings.Lines(text) {
 		if strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || (nodeCrashed && nodeErrorLine.MatchString(line)) {
@@ -44,11 +57,4 @@ func findCrashLine(text string) string {
 	return found
 }
 
-// cutLastLine splits text before its last line.
-func cutLastLine(text string) (before, last string, multiline bool) {
-	i := strings.LastIndexByte(text, '\n')
-	if i < 0 {
-		return "", text, false
-	}
-	return text[:i], text[i+1:], true
-}
+func lastLine(text string) string { return text[strings.LastIndexByte(text, '\n')+1:] }

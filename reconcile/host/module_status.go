@@ -56,6 +56,7 @@ func (r *moduleRecord) renew() {
 			continue
 		}
 		status.Message = ""
+		status.fault.Output = ""
 		status.rolledBack = false
 		if status.Phase == PhaseFailed {
 			status.Phase = PhaseStarting

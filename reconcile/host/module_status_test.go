@@ -2,9 +2,9 @@ package host_test
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -62,9 +62,6 @@ func TestReportIdentifiesFailedAndRolledBackResources(t *testing.T) {
 		t.Helper()
 		report := n.host.Observe(t.Context())
 		assertEqual(t, "section "+when, string(report.Inventory[schema.InventoryFailures]), want)
-		typed := report.Failures()
-		delete(report.Inventory, schema.InventoryFailures) // older controllers read the messages
-		assertEqual(t, "failures in the messages "+when, fmt.Sprint(report.Failures()), fmt.Sprint(typed))
 	}
 	const rolledBack = `{"resource":"m/s","rolledBack":["m/s"]}`
 	n.mustApply(good...)
@@ -76,11 +73,19 @@ func TestReportIdentifiesFailedAndRolledBackResources(t *testing.T) {
 	stateFile := filepath.Join(n.layout.State, "state.json")
 	state, err := os.ReadFile(stateFile)
 	check(t, err)
-	assertContains(t, "state", string(state), `"failedResource"`)
-	check(t, os.WriteFile(stateFile, []byte(strings.Replace(string(state), `"failedResource"`, `"ignored"`, 1)), 0o600))
+	withOutput := regexp.MustCompile(`("cause": ?"[^"]*)"`).ReplaceAll(state, []byte(`$1; output: APP"`)) // as release 0.6 stores it
+	check(t, os.WriteFile(stateFile, withOutput, 0o600))
 	n.openHost()
-	assertEqual(t, "failed resource in an older host's state", n.host.Report(t.Context()).Failures().Resource, "m/s")
+	assertOutputOnlyInFault := func(report schema.Report) {
+		t.Helper()
+		assertEqual(t, "output of the stored failure", report.ModuleFault("m").Output, "APP")
+		if text := string(encodeJSON(t, report)); strings.Contains(text, "; output: ") {
+			t.Errorf("report = %s, want no output in its messages", text)
+		}
+	}
+	assertOutputOnlyInFault(n.host.Report(t.Context()))
 	n.converge()
+	assertOutputOnlyInFault(n.host.Observe(t.Context()))
 	assertFailures("after a restart", rolledBack)
 
 	if err := n.host.Accept("next", []byte(`{"generation": 9}`)); err == nil {

@@ -61,12 +61,12 @@ func TestCrashExplainsTheCheckThatFailsAfterIt(t *testing.T) {
 		Health: &schema.Health{Exec: []string{"/bin/sh", "-c", "test -e " + dir + "/healthy"}, Interval: 1},
 	})
 	check(t, os.Remove(dir+"/healthy"))
-	var status schema.ResourceStatus
+	var report schema.Report
 	eventually(t, "the restarted process fails its check", func() bool {
-		status = n.resourceStatus("m/run")
+		report = n.host.Observe(t.Context())
+		status := statusIn(report, "m/run")
 		return status.Restarts == 1 && status.Failing()
 	})
-	if !strings.Contains(status.Message, "code 3") || !strings.Contains(status.Message, "boom") {
-		t.Errorf("message = %q, want the exit code and the output", status.Message)
-	}
+	assertContains(t, "message", statusIn(report, "m/run").Message, "code 3")
+	assertContains(t, "output", report.Faults()["m/run"].Output, "boom")
 }

@@ -31,7 +31,8 @@ func (u *moduleUpdate) recordFailure(id string, f resourceFailure) {
 	defer u.mu.Unlock()
 	if _, already := u.failures[id]; !already {
 		u.failures[id] = f
-		u.log.Warn("resource failed", "node", u.cfg.Node, "resource", id, "generation", u.declaration.Generation, "error", f.cause)
+		u.log.Warn("resource failed", "node", u.cfg.Node, "resource", id, "generation", u.declaration.Generation,
+			"error", f.cause, "output", f.fault.Output)
 	}
 }
 
@@ -102,7 +103,7 @@ func summarizeFailures(d schema.Declaration, failures map[string]resourceFailure
 		}
 	}
 	id := cmp.Or(firstPrimary, first)
-	return applyResult{outcome: outcome, cause: id + ": " + failures[id].cause, resource: id} // older controllers read the ID from the cause
+	return applyResult{outcome: outcome, cause: id + ": " + failures[id].cause, resource: id}
 }
 
 // moduleOutcome returns the report's entry for a module with the given failures.

@@ -121,7 +121,7 @@ func (rp *reporter) report(ctx context.Context) schema.Report {
 	failures, faults := schema.Failures{Resource: rp.node.state.FailedResource}, map[string]schema.Fault{}
 	for _, status := range statuses {
 		r.Resources = append(r.Resources, status.ResourceStatus)
-		if status.fault.Reason != "" {
+		if status.fault != (schema.Fault{}) {
 			faults[status.ID] = status.fault
 		}
 		if status.rolledBack {

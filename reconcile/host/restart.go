@@ -91,6 +91,7 @@ func (j *restartJob) restartModule(ctx context.Context, module string) error {
 			}
 			if err := j.restartResource(ctx, p, w); err != nil {
 				result.State, result.Message = command.StateFailed, err.Error()
+				result.Output = j.secrets.redactSecrets(w.ID, outputOf(err))
 				j.failed = fmt.Errorf("%s: %w", w.ID, err)
 			}
 			result.Millis = time.Since(began).Milliseconds()

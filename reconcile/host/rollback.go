@@ -153,6 +153,7 @@ func (u *moduleUpdate) recordRollbackFailures(reason rollbackReason, restoreFail
 		f.cause, f.secondary = "the previous release also fails: "+f.cause, id != reason.Resource
 		if id == reason.Resource {
 			f.cause = reason.Cause + "\n" + f.cause
+			f.fault.Output = concatOutput(reason.Fault.Output, f.fault.Output)
 		}
 		failures[id] = f
 	}

@@ -42,8 +42,9 @@ func TestServiceRollsBackWithItsArchive(t *testing.T) {
 	if steps, err := n.host.Plan(context.Background()); err != nil || len(steps) != 0 {
 		t.Errorf("Plan = %v, %v; want no steps", steps, err)
 	}
-	if r := n.resourceStatus("m/s"); !strings.Contains(r.Message, "broken") {
-		t.Errorf("status = %+v, want the service's last output", r)
+	assertContains(t, "output", n.host.Observe(t.Context()).Faults()["m/s"].Output, "broken")
+	if message := n.resourceStatus("m/s").Message; strings.Contains(message, "broken") {
+		t.Errorf("message = %q, want none of the service's output", message)
 	}
 }
 

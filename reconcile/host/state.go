@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -152,10 +153,30 @@ func loadState(layout Layout) (state, error) {
 		}
 	}
 	applyLastReport(layout, &s)
-	if s.FailedResource == "" { // an older host saves only the cause
-		s.FailedResource = schema.Report{Cause: s.Cause}.Failures().Resource
-	}
+	s.separateOutput()
 	return s.clone(), err
+}
+
+// separateOutput takes application output out of the causes, where hosts up to release 0.6 have stored it.
+func (s *state) separateOutput() {
+	move := func(cause *string, fault *schema.Fault) {
+		message, output := schema.CutOutput(*cause)
+		*cause = message
+		fault.Output = cmp.Or(output, fault.Output)
+	}
+	s.Cause, _ = schema.CutOutput(s.Cause)
+	for id, held := range s.Held {
+		held.Cause, _ = schema.CutOutput(held.Cause)
+		s.Held[id] = held
+	}
+	for module, reason := range s.RolledBack {
+		move(&reason.Cause, &reason.Fault)
+		s.RolledBack[module] = reason
+	}
+	for module, status := range s.Modules {
+		move(&status.Cause, &status.Fault)
+		s.Modules[module] = status
+	}
 }
 
 // loadOwnedResources reads the records of the resources that this host created. complete is false if the file

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"reflect"
 	"slices"
 	"strings"
@@ -177,6 +176,7 @@ func (b *statusBoard) resourceStatus(ctx context.Context, w DesiredResource, s m
 		status.keepsDrift = status.Drift != ""
 	}
 	status.Message = b.secrets.redactSecrets(w.ID, status.Message)
+	status.fault.Output = b.secrets.redactSecrets(w.ID, status.fault.Output)
 	return b.withUpdateResult(status, w, item)
 }
 
@@ -204,7 +204,6 @@ func (b *statusBoard) withUpdateResult(status observedStatus, w DesiredResource,
 	b.node.mu.Unlock()
 	switch {
 	case failed && f.rolledBack:
-		// Older controllers recognise a rollback by this prefix.
 		status.Message, status.fault, status.rolledBack = "rolled back: "+f.cause, f.fault, true
 	case failed:
 		status.Message, status.fault = f.cause, f.fault
@@ -285,11 +284,13 @@ func (b *statusBoard) setRuntimePhase(status *observedStatus, w DesiredResource,
 		status.Phase = PhaseFailing
 	default:
 		status.Phase, status.Message, status.fault = PhaseFailing, result.err.Error(), schema.Fault{Reason: schema.FaultCheckFailed}
+		status.fault.Output = outputOf(result.err)
 		return
 	}
 	switch {
 	case status.Failing():
-		status.Message, status.fault = withLogTail(errors.New(v.describeCrashes()), logTail()).Error(), v.exitFault()
+		status.Message, status.fault = v.describeCrashes(), v.exitFault()
+		status.fault.Output = formatLogTail(b.secrets.redactSecrets(w.ID, logTail()))
 	case history.unstable(v):
 		status.Message, status.fault = v.describeCrashes(), v.exitFault()
 	}

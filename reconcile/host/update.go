@@ -129,12 +129,14 @@ func (u *moduleUpdate) prepareNode(ctx context.Context) {
 // fix the resource.
 func (u *moduleUpdate) failResource(id string, err error) {
 	cause := u.secrets.redactSecrets(id, err.Error())
-	u.recordFailure(id, resourceFailure{cause: cause, fault: faultOf(err), secondary: errors.As(err, new(dependencyError))})
+	fault := faultOf(err)
+	fault.Output = u.secrets.redactSecrets(id, fault.Output)
+	u.recordFailure(id, resourceFailure{cause: cause, fault: fault, secondary: errors.As(err, new(dependencyError))})
 	if engine.Unreachable(err) {
 		u.retry.Store(true)
 	}
 	if w, _ := findResourceByID(u.resources, id); u.canRollBack() && !u.release.hasIdenticalResource(w) {
-		u.reason.CompareAndSwap(nil, &rollbackReason{Resource: id, Cause: cause, Fault: faultOf(err)})
+		u.reason.CompareAndSwap(nil, &rollbackReason{Resource: id, Cause: cause, Fault: fault})
 		u.abort()
 	}
 }

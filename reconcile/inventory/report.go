@@ -20,7 +20,9 @@ var errUnknownNode = errors.New("the mesh has no such node")
 // If the node's platform, schema version, protocol or capabilities changed, Report also updates the node and recomputes
 // its declaration.
 func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
-	report = report.SeparateOutput()
+	if report.Protocol() == 0 {
+		report = separateOutput(report)
+	}
 	var platform string
 	var schemaVersion int
 	var protocol *int

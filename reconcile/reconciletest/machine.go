@@ -2,6 +2,8 @@ package reconciletest
 
 import (
 	"crypto/ed25519"
+	"encoding/json"
+	"maps"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/bus"
@@ -95,4 +97,25 @@ func (n *Machine) Listen(handler func(schema.Declaration)) {
 // Applied marks declaration d as applied in report r.
 func Applied(r *schema.Report, d schema.Declaration) {
 	r.Seen, r.Applied, r.AppliedHash, r.Outcome = d.Generation, d.Generation, d.Hash, "applied"
+}
+
+// Failed records in report r that a resource has failed, as a host does. The outcome is "failed" or "rolled-back". It adds to the
+// report's inventory, so call it after setting that.
+func Failed(r *schema.Report, outcome, resource, message string, fault schema.Fault) {
+	r.Outcome = outcome
+	r.Cause = resource + ": " + message
+	failures := schema.Failures{Resource: resource}
+	if outcome == api.NodeRolledBack {
+		failures.RolledBack = []string{resource}
+	}
+	faults := map[string]schema.Fault{}
+	maps.Copy(faults, r.Faults())
+	if fault != (schema.Fault{}) {
+		faults[resource] = fault
+	}
+	if r.Inventory == nil {
+		r.Inventory = map[string]json.RawMessage{}
+	}
+	r.Inventory[schema.InventoryFailures], _ = json.Marshal(failures) // these types always marshal
+	r.Inventory[schema.InventoryFaults], _ = json.Marshal(faults)
 }

@@ -46,7 +46,7 @@ func (h Host) awaitModule(ctx context.Context, generation int64, module string) 
 		case host.OutcomeApplied:
 			return nil
 		default:
-			return fmt.Errorf("%s: %s", outcome, cause)
+			return fmt.Errorf("%s: %s", outcome, schema.JoinOutput(cause, report.ModuleFault(module).Output))
 		}
 	}
 	return ctx.Err()

@@ -71,9 +71,11 @@ func (h Host) WithProblems(err error) error {
 		return fmt.Errorf("%w; the host is not responding either: %w", err, statusErr)
 	}
 	problems := []error{err}
+	faults := report.Faults()
 	for _, resource := range report.Resources {
 		if resource.Message != "" {
-			problems = append(problems, fmt.Errorf("resource %s is %s: %s", resource.ID, resource.Phase, resource.Message))
+			message := schema.JoinOutput(resource.Message, faults[resource.ID].Output)
+			problems = append(problems, fmt.Errorf("resource %s is %s: %s", resource.ID, resource.Phase, message))
 		}
 	}
 	return errors.Join(problems...)

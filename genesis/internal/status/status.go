@@ -127,9 +127,11 @@ func printHostStatus(out io.Writer, l layout.Layout, config host.Config, report 
 		return
 	}
 	fmt.Fprintf(out, "node %s of mesh %s at %s, host is running (process %d)\n", config.Node, config.Mesh, config.Address, host.Running(l.Host()))
+	faults := report.Faults()
 	for _, r := range report.Resources {
 		if r.Type == schema.TypeService || r.Type == schema.TypeContainer {
-			fmt.Fprintln(out, strings.TrimRight(fmt.Sprintf("  %-10s %-10s %-24s %s", r.Phase, r.Type, r.ID, r.Message), " "))
+			message := schema.JoinOutput(r.Message, faults[r.ID].Output)
+			fmt.Fprintln(out, strings.TrimRight(fmt.Sprintf("  %-10s %-10s %-24s %s", r.Phase, r.Type, r.ID, message), " "))
 		}
 	}
 }

@@ -261,14 +261,13 @@ func (n *node) update(change func()) {
 		if n.declaration.Generation > 0 {
 			reconciletest.Applied(r, n.declaration)
 		}
-		if n.failing > 0 && n.failing == n.declaration.Generation {
-			r.Applied = n.failing - 1
-			r.Outcome = api.NodeRolledBack
-			r.Cause = "shop/run: unhealthy"
-		}
 		if n.declaration.Modules[schema.IngressModule] != "" {
 			status := must(json.Marshal(schema.IngressStatus{Port: portOf(n.https), Table: n.version}))
 			r.Inventory = map[string]json.RawMessage{schema.InventoryIngress: status}
+		}
+		if n.failing > 0 && n.failing == n.declaration.Generation {
+			r.Applied = n.failing - 1
+			reconciletest.Failed(r, api.NodeRolledBack, "shop/run", "unhealthy", schema.Fault{})
 		}
 	})
 }

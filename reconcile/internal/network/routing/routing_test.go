@@ -124,10 +124,8 @@ func TestDroppedRouteRemainsWhileNodeMayServeIt(t *testing.T) {
 		report schema.Report
 		want   bool
 	}{
-		"applying":                         {schema.Report{Resources: statuses("shop/run", "")}, false},
-		"rolled back":                      {schema.Report{Outcome: "rolled-back", Resources: statuses("shop/run", "rolled back: unhealthy")}, false},
-		"rolled back by the first release": {schema.Report{Outcome: "rolled-back", Resources: statuses("shop/run", "put back: unhealthy")}, false},
-		"rolled back in other words": {schema.Report{
+		"applying": {schema.Report{Resources: statuses("shop/run", "")}, false},
+		"rolled back": {schema.Report{
 			Outcome: "rolled-back", Resources: statuses("shop/run", "undone"),
 			Inventory: map[string]json.RawMessage{schema.InventoryFailures: json.RawMessage(`{"rolledBack":["shop/run"]}`)},
 		}, false},

@@ -1,12 +1,14 @@
 package dashboard
 
 import (
+	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 // startOperation returns the page that shows the operation's progress.
@@ -31,6 +33,7 @@ type operationProgress struct {
 	Back          link
 	Steps         []progressStep
 	Again, Cancel string // the actions that repeat and stop it
+	Output        string // of the resource that a restart has failed on
 }
 
 type progressStep struct {
@@ -95,6 +98,11 @@ func operationPage(r *request) (page, error) {
 				state = string(op.State)
 			}
 			p.Steps = append(p.Steps, progressStep{link{Label: "restart on " + c.Node}, progressTone(state)})
+			var result command.RestartOut
+			_ = json.Unmarshal(c.Result, &result) // a command that never ran has no result
+			for _, resource := range result.Resources {
+				p.Output += resource.Output
+			}
 		}
 	default:
 		return page{}, errNoPage

@@ -75,7 +75,7 @@ func TestLongActionsAndLogsReachTheReplicas(t *testing.T) {
 	for range 2 {
 		progress := root.submit(restart).wantStatus(http.StatusSeeOther).location()
 		root.open(progress).await("page", ">failed<")
-		root.get(progress).wantText("failed on n2: shop/run: unhealthy", "n3 was skipped", "Try again")
+		root.get(progress).wantText("failed on n2: shop/run: unhealthy", "no licence", "n3 was skipped", "Try again")
 	}
 	wantRestarts("n1 n2")
 

@@ -112,7 +112,7 @@ type simulatedHost struct {
 	mu       sync.Mutex
 	declared schema.Declaration
 	running  schema.Declaration
-	cause    string // why declared is not running
+	crashed  schema.Resource // of the last declaration, if it was rolled back
 }
 
 func (h *simulatedHost) start(t *testing.T) {
@@ -141,13 +141,13 @@ func (h *simulatedHost) apply(d schema.Declaration) {
 		onApply()
 	}
 	h.mu.Lock()
-	h.declared, h.cause = d, ""
+	h.declared, h.crashed = d, schema.Resource{}
 	for _, r := range d.Resources {
-		if output := r.Env[crashVariable]; output != "" {
-			h.cause = r.ID + ": exited with code 1; output: " + output
+		if r.Env[crashVariable] != "" {
+			h.crashed = r
 		}
 	}
-	if h.cause == "" {
+	if h.crashed.ID == "" {
 		h.running = d
 	}
 	h.mu.Unlock()
@@ -161,9 +161,6 @@ func (h *simulatedHost) report() {
 		r.Capabilities = []string{schema.CapabilityContainers}
 		if h.running.Generation > 0 {
 			reconciletest.Applied(r, h.running)
-		}
-		if h.cause != "" {
-			r.Seen, r.Outcome, r.Cause = h.declared.Generation, api.NodeRolledBack, h.cause
 		}
 		usage := schema.Usage{
 			CPU: new(h.load * 610), CPUMinute: new(h.load * 610), Memory: new((3 + 3*h.load) << 30), Disk: new(h.load * 23 << 30),
@@ -183,6 +180,10 @@ func (h *simulatedHost) report() {
 		r.Inventory = map[string]json.RawMessage{
 			schema.InventoryUsage:    encode(usage),
 			schema.InventoryCapacity: encode(schema.Capacity{CPU: 4000, Memory: 16 << 30, Disk: 160 << 30}),
+		}
+		if h.crashed.ID != "" {
+			r.Seen = h.declared.Generation
+			reconciletest.Failed(r, api.NodeRolledBack, h.crashed.ID, "exited with code 1", schema.Fault{Output: h.crashed.Env[crashVariable]})
 		}
 	})
 }
@@ -227,7 +228,9 @@ func (h *simulatedHost) execute(order command.Order) command.Answer {
 		}
 		if order.Node == m.stuck {
 			answer.State = command.StateFailed
-			answer.Result = encode(command.RestartOut{Resources: []command.Restarted{{Resource: in.Resources[0], State: command.StateFailed, Message: "unhealthy"}}})
+			answer.Result = encode(command.RestartOut{Resources: []command.Restarted{
+				{Resource: in.Resources[0], State: command.StateFailed, Message: "unhealthy", Output: "no licence"},
+			}})
 		}
 	}
 	return answer

@@ -219,7 +219,9 @@ func (l *lab) apply(d schema.Declaration) {
 			entry += " fails"
 		} else if entry == l.broken {
 			l.log = append(l.log, entry+" fails")
-			l.report(d.Node, schema.Report{Seen: d.Generation, Outcome: api.NodeRolledBack, Cause: r.ID + ": unhealthy"})
+			report := schema.Report{Seen: d.Generation}
+			reconciletest.Failed(&report, api.NodeRolledBack, r.ID, "unhealthy", schema.Fault{})
+			l.report(d.Node, report)
 			return
 		}
 		l.log = append(l.log, entry)
@@ -244,14 +246,14 @@ func (l *lab) apply(d schema.Declaration) {
 }
 
 func reportRollback(r *schema.Report, d schema.Declaration, resource string) {
-	*r = schema.Report{Seen: d.Generation, Outcome: api.NodeRolledBack, Cause: resource + ": unhealthy", Resources: r.Resources}
+	*r = schema.Report{Seen: d.Generation, Resources: r.Resources}
+	reconciletest.Failed(r, api.NodeRolledBack, resource, "unhealthy", schema.Fault{})
 	statuses := map[string]schema.ModuleStatus{}
 	for module := range d.Modules {
 		statuses[module] = schema.ModuleStatus{Outcome: api.NodeApplied, Ready: true}
 	}
 	statuses[schema.ModuleOf(resource)] = schema.ModuleStatus{Outcome: r.Outcome, Cause: r.Cause, Ready: true}
-	text, _ := json.Marshal(statuses)
-	r.Inventory = map[string]json.RawMessage{schema.InventoryModules: text}
+	r.Inventory[schema.InventoryModules], _ = json.Marshal(statuses)
 }
 
 func shorten(id string) string {

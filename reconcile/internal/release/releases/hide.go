@@ -132,8 +132,8 @@ func limitPlan(scope extension.Scope, plan *api.ReleasePlan) {
 // hideOtherCauses clears the message of each push that failed because of a module outside the scope.
 func hideOtherCauses(scope extension.Scope, pushes []api.Release) {
 	for i, push := range pushes {
-		// The history stores only the cause of a report, as an older host sends it.
-		if !scope.Module(schema.Report{Cause: push.Message}.Failures().Module()) {
+		resource, _, _ := strings.Cut(push.Message, ": ") // the history stores only the report's cause, which starts with the ID
+		if !scope.Module(schema.ModuleOf(resource)) {
 			pushes[i].Message = ""
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -17,10 +18,11 @@ func TestRollbackTargetDoesNotDependOnANeighbour(t *testing.T) {
 			}
 			if applied := l.seen["n4"]; neighbour == "failing" {
 				l.editReport = func(r *schema.Report) {
-					r.Applied, r.Outcome, r.Cause = applied, "failed", "wiki/run: unhealthy"
+					r.Applied = applied
 					r.Inventory = map[string]json.RawMessage{
 						schema.InventoryModules: []byte(`{"blog": {"outcome": "applied", "ready": true}, "wiki": {"outcome": "failed"}}`),
 					}
+					reconciletest.Failed(r, "failed", "wiki/run", "unhealthy", schema.Fault{})
 				}
 			}
 			l.build("blog", "2")

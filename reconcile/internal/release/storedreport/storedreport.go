@@ -15,7 +15,6 @@ const unplannedInventory = schema.InventoryUsage + "," + schema.InventoryImages 
 // WithoutStaleResults returns a stored report as it applies to the node's last push. Generation numbers can repeat after a restore
 // from backup, so the results in an earlier report could be mistaken for those of a current push.
 func WithoutStaleResults(report schema.Report, epoch, generation int64, hash string) schema.Report {
-	report = report.SeparateOutput() // an older controller may have stored it
 	if report.Epoch < epoch {
 		report.Seen, report.Applied, report.AppliedHash, report.Refused, report.Outcome, report.Cause = 0, 0, "", 0, "", ""
 	}

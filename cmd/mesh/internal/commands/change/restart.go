@@ -92,5 +92,6 @@ func printRestartResults(a *cli.App, c api.Command) {
 			line += ": " + resource.Message
 		}
 		fmt.Fprintln(a.Stdout, line)
+		cli.PrintOutput(a.Stdout, resource.Output)
 	}
 }
