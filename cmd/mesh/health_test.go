@@ -276,6 +276,14 @@ func TestApplicationOutputNeedsThePermissionForLogs(t *testing.T) {
 		owner.run(strings.Fields(command)...).wantStdout(output + " three")
 	}
 
+	t.Log("a host from before 0.3 describes a crash with nothing but output")
+	m.report(func(r *schema.Report, _ schema.Declaration) {
+		r.Inventory = nil
+		r.Resources = []schema.ResourceStatus{{ID: "web/run", Type: "container", Phase: "failing", Message: output + " four"}}
+	})
+	assertHidden()
+	owner.run("node", "show", "n1").wantStdout(output + " four")
+
 	t.Log("an older controller stored output in its messages")
 	m.exec(`
 UPDATE mesh.operations SET status = replace(status::text, 'unhealthy', 'unhealthy; output: APP-OUTPUT')::jsonb;

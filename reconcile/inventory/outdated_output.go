@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// separateOutput returns a report of a 0.6 host with the application output moved from its messages to [schema.Fault.Output].
+// separateOutput returns an outdated host's report with the application output moved from its messages to [schema.Fault.Output].
 func separateOutput(r schema.Report) schema.Report {
 	faults := map[string]schema.Fault{}
 	maps.Copy(faults, r.Faults())
@@ -23,6 +23,10 @@ func separateOutput(r schema.Report) schema.Report {
 	}
 	r.Resources = slices.Clone(r.Resources)
 	for i, status := range r.Resources {
+		// After a restore, a host can be from before 0.3. It reports no faults, and describes a crash with the end of the log.
+		if r.Inventory[schema.InventoryFaults] == nil && status.Phase == "failing" {
+			status.Message = schema.JoinOutput("process does not stay up", status.Message)
+		}
 		r.Resources[i].Message = move(status.ID, status.Message)
 	}
 	r.Cause = move(r.Failures().Resource, r.Cause)
