@@ -289,17 +289,21 @@ func (s *seed) report(d schema.Declaration, modules []*seededModule) schema.Repo
 	for _, module := range modules {
 		statuses[module.name] = schema.ModuleStatus{Outcome: "applied", Ready: module.state != SeededFailing}
 	}
+	faults := map[string]schema.Fault{}
 	for _, resource := range d.Resources {
 		status := schema.ResourceStatus{ID: resource.ID, Type: resource.Type, Phase: "applied", Digest: resource.Image, Since: s.timeOf(seededVersions - 1)}
 		if resource.Type == schema.TypeContainer || resource.Type == schema.TypeService {
 			status.Phase = "running"
 			if !statuses[schema.ModuleOf(resource.ID)].Ready {
-				status.Phase, status.Restarts, status.Message = "failing", 4, "panic: missing DATABASE_URL"
+				status.Phase, status.Restarts, status.Message = "failing", 4, "process does not stay up"
+				faults[resource.ID] = schema.Fault{Reason: schema.FaultExited, Output: "panic: missing DATABASE_URL"}
 			}
 		}
 		report.Resources = append(report.Resources, status)
 	}
-	report.Inventory = map[string]json.RawMessage{schema.InventoryModules: s.encode(statuses), schema.InventoryReleases: s.encode(d.Modules)}
+	report.Inventory = map[string]json.RawMessage{
+		schema.InventoryModules: s.encode(statuses), schema.InventoryReleases: s.encode(d.Modules), schema.InventoryFaults: s.encode(faults),
+	}
 	return report
 }
 
