@@ -9,17 +9,16 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
 // followPushes copies the progress of the unfinished rollouts' pushes, once a second for as long as there are any.
 func followPushes(ctx context.Context, run *extension.Run, _ string) (string, error) {
-	pushes, err := store.Value[map[string]int64](ctx, run.Store, "list unfinished rollouts",
-		`SELECT jsonb_object_agg(id, push) FROM mesh.rollouts WHERE state = 'running' OR push <> 0`)
+	var pushes map[string]int64
+	err := run.Store.QueryRow(ctx, `SELECT jsonb_object_agg(id, push) FROM mesh.rollouts WHERE state = 'running' OR push <> 0`).Scan(&pushes)
 	if err != nil {
-		return "", err
+		return "", fmt.Errorf("list unfinished rollouts: %w", err)
 	}
 	if len(pushes) == 0 {
 		return extension.Done, nil

@@ -58,7 +58,7 @@ var omittedTables = map[string]string{
 		environment_points`,
 	"how one installation is reached and run": `installation foundation_resources endpoints private_network exposed_services open_ports
 		allowed_sources catalogue.git_servers required_plugins plugin_migrations legacy_defaults
-		legacy_plaintext numbered_redis_urls unchecked_modules`,
+		legacy_plaintext numbered_redis_urls unchecked_modules controller_protocol`,
 	"temporary measures, which no apply may end": `cordoned_nodes drained_assignments suspended_nodes mesh_tenant_states module_holds
 		rejected_versions sandboxes`,
 	"sources, and what was built from them": `catalogue.sources catalogue.mesh_files catalogue.commits catalogue.snapshots
