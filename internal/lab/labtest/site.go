@@ -110,7 +110,11 @@ func newIngressClient(m *lab.Machine, roots *x509.CertPool, keepAlive bool) *htt
 }
 
 func (s Site) getPage(client *http.Client) error {
-	response, err := client.Get("https://" + s.Name + ".example.org/page")
+	request, err := http.NewRequestWithContext(s.T.Context(), http.MethodGet, "https://"+s.Name+".example.org/page", nil)
+	if err != nil {
+		return err
+	}
+	response, err := client.Do(request)
 	if err != nil {
 		return err
 	}
