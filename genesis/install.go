@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
@@ -17,8 +16,6 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
-
-const releaseCheckTimeout = 10 * time.Second
 
 // Installer installs a mesh on this machine. If Dir already contains an installation, Mesh, Node, Address,
 // Engine and Foundation default to that installation's values.
@@ -85,7 +82,7 @@ func (in *installSteps) install(ctx context.Context) error {
 	if files.Exists(in.Layout().MoveStateFile()) {
 		return fmt.Errorf("a move is unfinished in %s: run mesh-genesis move again", in.Dir)
 	}
-	if err := in.checkInstalledRelease(ctx); errors.Is(err, apiclient.ErrTooOldToUpgrade) {
+	if err := in.CheckInstalledRelease(ctx); errors.Is(err, apiclient.ErrTooOldToUpgrade) {
 		return err
 	}
 	if err := errors.Join(in.CheckNoUnfinishedRepair(), in.applyDefaults(), in.ChooseFoundation(), in.checkPrivateRange(), in.checkDomain()); err != nil {
@@ -123,27 +120,10 @@ func (in *installSteps) installationPhases() []journal.Phase {
 	}
 }
 
-// checkInstalledRelease asks the controller of an existing mesh whether this release can upgrade it.
-func (in *installSteps) checkInstalledRelease(ctx context.Context) error {
-	if !in.Layout().HandedOver() {
-		return nil
-	}
-	installed := in.Installation           // Load would replace the options
-	installed.External = ExternalOptions{} // and read password files, which may be pipes
-	if err := installed.Load(); err != nil {
-		return err
-	}
-	client := installed.APIClient()
-	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, releaseCheckTimeout)
-	defer cancel()
-	return apiclient.CheckUpgradable(ctx, client)
-}
-
 // fetchSourceIfUpgradable leaves the source of a mesh whose controller is down. The installation may repair that mesh, but must not
 // import an upgrade that it cannot check.
 func (in *installSteps) fetchSourceIfUpgradable(ctx context.Context) (string, error) {
-	err := in.checkInstalledRelease(ctx)
+	err := in.CheckInstalledRelease(ctx)
 	if errors.Is(err, apiclient.ErrTooOldToUpgrade) {
 		return "", err
 	}

@@ -18,7 +18,6 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/keys"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/ports"
-	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/test/released"
 	"github.com/mesh-control/mesh/internal/test/testenv"
@@ -35,6 +34,7 @@ func TestUpgradeRefusesAnOldControllerInTheDirectoryOfEachRelease(t *testing.T) 
 	released.Each(t, 1, func(t *testing.T, data released.Data) {
 		l := layout.Layout{Dir: data.Dir}
 		serveOldController(t, l)
+		before := listFiles(t, data.Dir)
 		for name, run := range map[string]func(*Installer, context.Context) error{
 			"upgrade":         (*Installer).Upgrade,
 			"upgrade --apply": (*Installer).ApplyUpgrade,
@@ -47,15 +47,25 @@ func TestUpgradeRefusesAnOldControllerInTheDirectoryOfEachRelease(t *testing.T) 
 				if err := run(in, t.Context()); !errors.Is(err, apiclient.ErrTooOldToUpgrade) {
 					t.Errorf("error = %v, want %v", err, apiclient.ErrTooOldToUpgrade)
 				}
-				if written := slices.DeleteFunc([]string{l.SourceDir(), l.Path("carried"), l.Path("programs")}, isAbsent); len(written) > 0 {
-					t.Errorf("the command wrote %q, want nothing", written)
+				if after := listFiles(t, data.Dir); !slices.Equal(after, before) {
+					t.Errorf("files after the command:\n%q\nwant:\n%q", after, before)
 				}
 			})
 		}
 	})
 }
 
-func isAbsent(path string) bool { return !files.Exists(path) }
+// listFiles returns each path under dir with the time of its last change.
+func listFiles(t *testing.T, dir string) (listed []string) {
+	t.Helper()
+	failOn(t, filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
+		if err == nil {
+			listed = append(listed, path+" "+info.ModTime().String())
+		}
+		return err
+	}))
+	return listed
+}
 
 // serveOldController points an installation at a controller that has no method, and at no other server.
 func serveOldController(t *testing.T, l layout.Layout) {

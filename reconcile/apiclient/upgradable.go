@@ -10,7 +10,7 @@ import (
 
 // ErrTooOldToUpgrade refuses the upgrade of a mesh from before release 0.6.
 var ErrTooOldToUpgrade = errors.New("the mesh's controller is older than release 0.6, which is the oldest that this release upgrades: " +
-	"first run mesh-genesis upgrade --apply of release 0.6 (commit 8e15d09e), or restore the mesh's backup with this release")
+	"first run mesh-genesis upgrade --apply of release 0.6 (commit 8e15d09e); see docs/operations/upgrade.md")
 
 // CheckUpgradable returns [ErrTooOldToUpgrade] if the running controller lacks a method that release 0.6 has added. Its version is
 // only a commit, and its database may have later migrations after a rollback or a restore.

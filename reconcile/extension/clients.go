@@ -35,7 +35,7 @@ func (g oldCLIGuard) Authenticate(r *http.Request) (Caller, error) {
 	return Caller{}, &api.Error{
 		Code:    api.CodeUnsupported,
 		Message: "this program is of an earlier release than the controller (" + g.version + "), which has refused the request",
-		Remedy: "install the mesh CLI of the controller's release, or run the command on the mesh's first node\n" +
+		Remedy: "install the mesh CLI of the controller's release\n" +
 			"rebuild a Go program of your own with that release, or have it send a User-Agent header",
 	}
 }

@@ -5,6 +5,7 @@ package upgrade
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"go/version"
 	"os/exec"
@@ -66,8 +67,12 @@ func (u *Upgrader) Import(ctx context.Context) error {
 	)
 }
 
-// runPhases first refuses a mesh that is too old for this release.
+// runPhases refuses a mesh that is too old for this release before it changes anything. It checks again with the installer's own
+// identity, because the operator's token may have been revoked.
 func (u *Upgrader) runPhases(ctx context.Context, phases ...journal.Phase) error {
+	if err := u.in.CheckInstalledRelease(ctx); errors.Is(err, apiclient.ErrTooOldToUpgrade) {
+		return err
+	}
 	return u.in.RerunPhases(ctx, append([]journal.Phase{{Name: "release", Run: u.checkUpgradable}}, phases...)...)
 }
 
