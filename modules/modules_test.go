@@ -54,12 +54,17 @@ func TestEveryModuleParses(t *testing.T) {
 	parseModules(t, ".", "../examples")
 }
 
-func TestControllerDeclaresItsProtocol(t *testing.T) {
+func TestControlPlaneDeclaresItsProtocol(t *testing.T) {
 	t.Parallel()
-	server := parseModules(t, ".")["controller"].Resources[0]
-	server.ID = "controller/" + server.ID
-	if got := compose.ControllerProtocol([]schema.Resource{server}); got != schema.Protocol {
-		t.Errorf("MESH_PROTOCOL in controller/module.json = %d, want %d", got, schema.Protocol)
+	modules := parseModules(t, ".")
+	for _, name := range []string{"controller", "catalogue"} {
+		resources := modules[name].Resources
+		for i := range resources {
+			resources[i].ID = name + "/" + resources[i].ID
+		}
+		if got := compose.DeclaredProtocol(name, resources); got != schema.Protocol {
+			t.Errorf("MESH_PROTOCOL in %s/module.json = %d, want %d", name, got, schema.Protocol)
+		}
 	}
 }
 

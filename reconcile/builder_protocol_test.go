@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-const upgradeBuilder = "mesh build builder && mesh deploy builder --no-build"
+const upgradeBuilder = "mesh build builder && mesh assign builder --node n1 --latest && mesh deploy builder --no-build"
 
 func (m *mesh) startOutdatedBuilder(node string) {
 	m.OutdatedBuilder(node, func(work reconciletest.Work) *schema.Result { return successfulBuildFunc("1")(work.Job) })

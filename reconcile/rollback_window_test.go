@@ -77,12 +77,12 @@ func TestPreviousControllerCanReturnUntilTheNewOneIsHealthy(t *testing.T) {
 	waitUntil(t, "the finishing migration has run", finished)
 
 	plan := mustCall(m, api.ReleasePreview, api.ReleaseIn{Module: "controller", Kind: api.ReleaseRollback})
-	if len(plan.Blocked) != 1 || plan.Blocked[0].Reason != compose.ControllerOutdated {
-		t.Errorf("a rollback is blocked by %+v, want ControllerOutdated", plan.Blocked)
+	if len(plan.Blocked) != 1 || plan.Blocked[0].Reason != compose.ControlPlaneOutdated {
+		t.Errorf("a rollback is blocked by %+v, want ControlPlaneOutdated", plan.Blocked)
 	}
 	m.recordBuilds(controllerOfProtocol("3", schema.Protocol-1))
 	waitUntil(t, "a push holds the earlier controller back", func() bool {
 		blocked := m.planNode("n1").Blocked
-		return len(blocked) == 1 && blocked[0].Reason == compose.ControllerOutdated
+		return len(blocked) == 1 && blocked[0].Reason == compose.ControlPlaneOutdated
 	})
 }

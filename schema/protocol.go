@@ -8,7 +8,7 @@ import (
 
 // Protocol is the version of what the controller exchanges with hosts and builders. Raise it when a declaration, command, job or
 // report changes so that the previous release could not handle it. Programs of release 0.6 and earlier have none.
-// MESH_PROTOCOL in the controller's module.json repeats it.
+// MESH_PROTOCOL repeats it in the module.json of the controller and the catalogue.
 //
 // Unlike [Version], it is stored in no document.
 const Protocol = 1

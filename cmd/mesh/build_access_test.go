@@ -125,7 +125,7 @@ func TestBuildNamesTheUpgradeOfAnOutdatedBuilder(t *testing.T) {
 	m.Source("web", "1")
 	m.OutdatedBuilder("n1", func(w reconciletest.Work) *schema.Result { return new(builtResult(w.Module, "1", nil)) })
 	m.run("build", "web").wantExit(exitFailed).wantStdout("BuilderOutdated", "the builder on n1 is of another release").
-		wantStderr("mesh build builder && mesh deploy builder --no-build")
+		wantStderr("mesh build builder && mesh assign builder --node n1 --latest && mesh deploy builder --no-build")
 }
 
 func TestUpstreamCheckUsesTheLogin(t *testing.T) {

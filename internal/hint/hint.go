@@ -10,6 +10,3 @@ func ReleaseBuild(module string) string { return "mesh deploy " + module + " --n
 
 // RemoveReplicas returns the command that removes a module from all its nodes. [Apply] would give it a new replica.
 func RemoveReplicas(module string) string { return Apply(module) + " --replicas 0" }
-
-// Upgrade returns the commands that build one of Mesh's own modules and release it.
-func Upgrade(module string) string { return "mesh build " + module + " && " + ReleaseBuild(module) }

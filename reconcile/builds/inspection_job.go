@@ -15,6 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/inspection"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -156,7 +157,9 @@ func (b *Builds) awaitInspection(ctx context.Context, pending *pendingInspection
 		b.inspections.Delete(pending.id)
 		out, err := pending.openAnswer(answer.body)
 		if errors.Is(err, errOtherProtocol) {
-			return out, &api.Error{Code: api.CodeConflict, Message: describeOutdatedBuilder(answer.builder), Remedy: hint.Upgrade(builderModule)}
+			return out, &api.Error{
+				Code: api.CodeConflict, Message: describeOutdatedBuilder(answer.builder), Remedy: compose.UpgradeCommands(builderModule, answer.builder),
+			}
 		}
 		if err != nil {
 			return out, &api.Error{

@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/hint"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -59,7 +59,7 @@ WHERE id = $1 AND outcome = '' AND cancelled_at IS NULL RETURNING requested_at`,
 			return b.host.Work.Enqueue(ctx, tx, workPublish, result.ID, now.Add(reofferDelay))
 		}
 		return b.failBuild(ctx, tx, result.ID, schema.BuildError{
-			Reason: schema.ReasonBuilderOutdated, Message: describeOutdatedBuilder(builder), Remedy: hint.Upgrade(builderModule),
+			Reason: schema.ReasonBuilderOutdated, Message: describeOutdatedBuilder(builder), Remedy: compose.UpgradeCommands(builderModule, builder),
 		})
 	})
 	if err != nil {

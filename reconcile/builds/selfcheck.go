@@ -10,6 +10,7 @@ import (
 	"github.com/mesh-control/mesh/internal/hint"
 	"github.com/mesh-control/mesh/internal/reasons"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
@@ -75,7 +76,7 @@ func (b *Builds) checkBuilders(ctx context.Context, q inventory.Queryer) ([]api.
 	for _, builder := range builders {
 		if builder.Outdated && hasBuilder[builder.Node] {
 			findings = append(findings, api.Finding{
-				Check: "builder.outdated", Severity: extension.SeverityWarning, Fix: hint.Upgrade(builderModule),
+				Check: "builder.outdated", Severity: extension.SeverityWarning, Fix: compose.UpgradeCommands(builderModule, builder.Node),
 				Message: describeOutdatedBuilder(builder.Node),
 			})
 		}

@@ -134,7 +134,7 @@ func (c *composer) composeModule(placed Placed) {
 		resources, blocked = c.addCopies(name, resources)
 	}
 	if len(blocked) == 0 {
-		blocked = slices.Concat(c.checkHostCurrent(placed, resources), c.checkControllerCurrent(name, resources))
+		blocked = slices.Concat(c.checkHostCurrent(placed, resources), c.checkControlPlaneCurrent(name, resources))
 	}
 	if len(blocked) > 0 {
 		c.blocked = append(c.blocked, blocked...)

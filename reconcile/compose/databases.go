@@ -187,11 +187,11 @@ func (m Mesh) chooseDatabase(a Assignment, b Binding) (Access, *api.Blocked) {
 	case !accepts && (owner != a.Module || slices.ContainsFunc(all, func(d Database) bool { return d.Shared })):
 		return block(SharingUnsupported,
 			fmt.Sprintf("%s does not accept shared grants, so it cannot give access to the database of %s", b.providerName(), owner),
-			upgradeCommands(b.Module, b.Node))
+			UpgradeCommands(b.Module, b.Node))
 	case !accepts && b.Module == postgresModule && m.wouldSeparate(a, b, all):
 		return block(SharingUnsupported,
 			fmt.Sprintf("%s is outdated, and would give the replica on %s a separate, EMPTY database", b.providerName(), a.Node),
-			upgradeCommands(b.Module, b.Node))
+			UpgradeCommands(b.Module, b.Node))
 	case !accepts:
 		return Access{Owner: owner, Database: perNode}, nil
 	case len(all) == 0:

@@ -90,7 +90,7 @@ type Mesh struct {
 	RefusePlaintext bool
 	// Reverts is set while a rollback, stop or start is composed. An outdated host gets those.
 	Reverts bool
-	// ControllerProtocol is the lowest protocol of a controller that can still run on the database.
+	// ControllerProtocol is the lowest protocol of a controller or catalogue that can still run on the database.
 	ControllerProtocol int
 
 	index *meshIndex // lookup tables; nil until built by [Mesh.Indexed]

@@ -15,12 +15,12 @@ func HostOutdatedError(node string) *api.Error {
 	return &api.Error{
 		Code: api.CodeUnsupported, Reason: api.ReasonHostOutdated, Subject: node,
 		Message: "mesh-host on " + node + " is from an earlier release, so the node gets no deploys or backups",
-		Remedy:  upgradeCommands("host", node),
+		Remedy:  UpgradeCommands("host", node),
 	}
 }
 
-// upgradeCommands returns the commands that give a node the newest build of a module, and release no other module.
-func upgradeCommands(module, node string) string {
+// UpgradeCommands returns the commands that give a node the newest build of a module, and release no other module.
+func UpgradeCommands(module, node string) string {
 	return fmt.Sprintf("mesh build %s && mesh assign %[1]s --node %s --latest && mesh deploy %[1]s --no-build", module, node)
 }
 
@@ -41,26 +41,26 @@ func (c *composer) checkHostCurrent(placed Placed, resources []schema.Resource) 
 	return []api.Blocked{{Module: module, Reason: refusal.Reason, Message: refusal.Message, Remedy: refusal.Remedy}}
 }
 
-// ControllerProtocol returns the [schema.Protocol] that the controller among the resources declares, or 0 if it has none.
-func ControllerProtocol(resources []schema.Resource) int {
+// DeclaredProtocol returns the [schema.Protocol] that a module's resources declare, or 0 if they have none.
+func DeclaredProtocol(module string, resources []schema.Resource) int {
 	for _, resource := range resources {
-		if resource.ID == "controller/server" {
-			protocol, _ := strconv.Atoi(resource.Env["MESH_PROTOCOL"]) // anything but a number counts as none
+		if protocol, err := strconv.Atoi(resource.Env["MESH_PROTOCOL"]); err == nil && schema.ModuleOf(resource.ID) == module {
 			return protocol
 		}
 	}
 	return 0
 }
 
-// checkControllerCurrent holds back a controller of an earlier release once the finishing migrations have run.
-func (c *composer) checkControllerCurrent(module string, resources []schema.Resource) []api.Blocked {
-	if module != "controller" || ControllerProtocol(resources) >= c.input.Mesh.ControllerProtocol {
+// checkControlPlaneCurrent holds back the database's programs of an earlier release once the finishing migrations have run.
+func (c *composer) checkControlPlaneCurrent(module string, resources []schema.Resource) []api.Blocked {
+	usesDatabase := module == "controller" || module == "catalogue"
+	if !usesDatabase || DeclaredProtocol(module, resources) >= c.input.Mesh.ControllerProtocol {
 		return nil
 	}
 	return []api.Blocked{{
-		Module: module, Reason: ControllerOutdated,
-		Message: "this controller is from an earlier release, which can no longer use the database",
-		Remedy:  "restore the backup from before the upgrade with that release's mesh-genesis restore",
+		Module: module, Reason: ControlPlaneOutdated,
+		Message: "the version to deploy is from an earlier release, which can no longer use the database",
+		Remedy:  "run mesh-genesis upgrade --apply; to return to that release, restore its backup with its mesh-genesis",
 	}}
 }
 

@@ -50,3 +50,20 @@ func TestOutdatedHostGetsOnlyItsUpgrade(t *testing.T) {
 		})
 	}
 }
+
+func TestEarlierControlPlaneIsHeldBackOnceTheWindowHasClosed(t *testing.T) {
+	t.Parallel()
+	build := func(module, protocol string) Manifest {
+		return newManifest(module, func(m *schema.Manifest) {
+			m.Resources = []schema.Resource{newContainer("run", map[string]string{"MESH_PROTOCOL": protocol})}
+		})
+	}
+	assignments := []Assignment{{Module: "builder", Node: "n1"}, {Module: "catalogue", Node: "n1"}, {Module: "controller", Node: "n1"}}
+	in := newInput([]Node{newNode("n1")}, assignments, build("builder", ""), build("catalogue", ""), build("controller", "1"))
+	for lowest, want := range []string{"", "catalogue:ControlPlaneOutdated", "catalogue:ControlPlaneOutdated controller:ControlPlaneOutdated"} {
+		in.Mesh.ControllerProtocol = lowest
+		if got := blockedReasons(mustCompose(t, in).Blocked); got != want {
+			t.Errorf("from protocol %d: blocked = %q, want %q", lowest, got, want)
+		}
+	}
+}

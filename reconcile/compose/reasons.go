@@ -28,5 +28,6 @@ const (
 	RepositoryChanged  = "RepositoryChanged"  // the module would get the data and secrets of another repository's module
 	DatabaseAmbiguous  = "DatabaseAmbiguous"  // the module has several databases, and none is this replica's
 	SharingUnsupported = "SharingUnsupported" // the module's database is shared, but the provider accepts only per-node grants
-	ControllerOutdated = "ControllerOutdated" // the controller is from a release that can no longer use the database
+
+	ControlPlaneOutdated = "ControlPlaneOutdated" // the controller or catalogue is from a release that can no longer use the database
 )

@@ -86,7 +86,7 @@ func isUpgraded(ctx context.Context, tx pgx.Tx, names []string) (bool, error) {
 			return false, nil
 		}
 		pushed, err := delivery.LastPushed(ctx, tx, name)
-		if err != nil || compose.ControllerProtocol(pushed.Resources) < schema.Protocol {
+		if err != nil || compose.DeclaredProtocol(module, pushed.Resources) < schema.Protocol {
 			return false, err
 		}
 	}
