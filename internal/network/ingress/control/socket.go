@@ -23,7 +23,7 @@ const (
 	socketDir     = "control"
 	socketNetwork = "unixpacket"
 	maxMessage    = 16 << 10
-	maxCounts     = 160 << 10 // the size of a response to OpCounts; the kernel allows little more
+	maxCounts     = 160 << 10 // the size of a response to OpCounts or OpHistory; the kernel allows little more
 	maxFiles      = 8
 	callTimeout   = DrainTimeout + 10*time.Second
 )
@@ -34,13 +34,16 @@ const (
 	OpReloadBackends = "reload-backends"
 	OpReloadTable    = "reload-table"
 	OpListeners      = "listeners"
-	OpCounts         = "counts"
+	OpCounts         = "loads"
+	OpHistory        = "history"
 )
 
 // Request is a message to an ingress process.
 type Request struct {
 	Op    string `json:"op"`
 	Drain string `json:"drain,omitempty"` // for [OpReloadBackends]: the ID whose replaced backends to wait for
+	// Container is the subject of [OpHistory].
+	Container string `json:"container,omitempty"`
 }
 
 // Response is an ingress process's reply.
@@ -49,19 +52,11 @@ type Response struct {
 	Accepting bool   `json:"accepting,omitempty"`
 	Balances  bool   `json:"balances,omitempty"` // the ingress honours [Backend.CopyOf]
 	Error     string `json:"error,omitempty"`
-	// Counts is the response to [OpCounts], by container. It omits those without requests.
-	Counts map[string]Counts `json:"counts,omitempty"`
+	// Loads is the response to [OpCounts], by container. It omits the empty ones.
+	Loads   map[string]Load `json:"loads,omitempty"`
+	History History         `json:"history,omitzero"`
 	// FDs are the sockets returned for [OpListeners]. The receiver must close them.
 	FDs []int `json:"-"`
-}
-
-// Counts counts a container's requests since an ingress process began to send it some.
-type Counts struct {
-	Requests int64 `json:"n"`
-	// Errors counts the responses with a status of 500 or more, and the requests that the container left without one.
-	Errors int64 `json:"e,omitempty"`
-	// Unavailable counts the errors with the status 503.
-	Unavailable int64 `json:"u,omitempty"`
 }
 
 // Broadcast sends a request to all running ingress processes at once, and returns the successful responses.
@@ -119,7 +114,7 @@ func call(ctx context.Context, socket string, request Request) (Response, error)
 	context.AfterFunc(ctx, func() { conn.Close() })
 	var response Response
 	limit := maxMessage
-	if request.Op == OpCounts {
+	if request.Op == OpCounts || request.Op == OpHistory {
 		limit = maxCounts
 	}
 	if err = send(conn, request, nil); err == nil {
