@@ -19,7 +19,10 @@ import (
 type backend struct {
 	control.Backend
 	endpoints map[endpointKey]*endpoint
-	responses *responseCounter // shared with the earlier backends of the same container
+	historyID string // the container whose history it continues
+	// serial and accounts are set by [statistics.track]. The serial is random, so that it differs in the next process.
+	serial   uint64
+	accounts map[routeKey]*account
 	// wasListed is set once a table has had the protection of its routes. One that differs afterwards is newer than the container.
 	wasListed atomic.Bool
 
@@ -40,7 +43,7 @@ type endpointKey struct{ port, timeout int }
 func keyOf(r control.Route) endpointKey { return endpointKey{r.Port, r.ResponseTimeout} }
 
 func newBackend(spec control.Backend, t timeouts) *backend {
-	b := &backend{Backend: spec, endpoints: map[endpointKey]*endpoint{}, responses: &responseCounter{}}
+	b := &backend{Backend: spec, endpoints: map[endpointKey]*endpoint{}, historyID: cmp.Or(spec.Container, spec.ID)}
 	for _, r := range spec.Routes {
 		timeout := dialectOf(r).timeout
 		b.endpoints[keyOf(r)] = &endpoint{

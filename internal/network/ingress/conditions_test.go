@@ -176,7 +176,7 @@ func TestRequestWaitsWhileADeployChangesTheProtection(t *testing.T) {
 			checked := &pass{module: "shop", path: "/admin", client: netip.MustParseAddr(officeClient), screened: []string{c.next}, signedIn: []string{c.next}}
 			peers := front.server.inputs.current.Load().peers
 			route := front.server.inputs.current.Load().routes.exact(shop, "/admin")
-			_, err := peers.openTunnel(t.Context(), peers.candidates(route.nodes)[0], route, checked, false, testenv.Timeout)
+			_, err := peers.openTunnel(t.Context(), peers.candidates(route.nodes)[0], route, checked, "/", false, testenv.Timeout)
 			expect(t, "refusal of the old container's node", err, errHeld)
 
 			response := make(chan string, 1)
@@ -207,7 +207,7 @@ func (n *node) expectNoErrors(module string) {
 	n.t.Helper()
 	for _, b := range n.server.inputs.backends {
 		if strings.HasPrefix(b.ID, module+"/") {
-			expect(n.t, "errors of "+b.ID, b.responses.failed.Load()+b.responses.unavailable.Load(), 0)
+			expect(n.t, "errors of "+b.ID, n.history(b.historyID).Total.Errors, 0)
 		}
 	}
 	eventually(n.t, "the requests to be counted", func() bool { return n.server.active.Load() == 0 })

@@ -22,12 +22,15 @@ type exchange struct {
 	pass       pass
 	visitor    visitor
 	private    bool   // not everyone may see the response
+	anonymous  bool   // the request is a plain GET, and a sign-in module has added nothing to it
 	answeredBy string // the module in whose metrics the response counts, if it is not the route's
 
-	backend  *backend // acquired, and released when the response ends
-	upstream string   // the address or node that was tried last
-	repeated bool
-	released bool
+	backend   *backend // acquired, and released when the response ends
+	upstream  string   // the address or node that was tried last
+	meter     *meter   // of the last attempt
+	countedBy string   // the last container in whose counts the request is
+	repeated  bool
+	released  bool
 
 	status int
 	bytes  int64
@@ -57,6 +60,21 @@ func (x *exchange) inform(status int, header http.Header) {
 	maps.Copy(x.Header(), header)
 	x.WriteHeader(status)
 	clear(x.Header())
+}
+
+// connected and uploaded implement [attemptObserver].
+func (x *exchange) connected() { x.meter.countSent() }
+
+func (x *exchange) uploaded() {
+	if x.request.Header["Upgrade"] == nil {
+		x.meter.startWaiting()
+	}
+}
+
+// isClientAtFault reports whether the client has left, or has failed to send its body.
+func (x *exchange) isClientAtFault() bool {
+	uploadFailed := x.upload != nil && (x.upload.stalled.Load() || x.upload.failed.Load())
+	return uploadFailed || x.request.Context().Err() != nil
 }
 
 func (x *exchange) Write(p []byte) (int, error) {

@@ -84,7 +84,9 @@ func (x *exchange) tryLocal(header http.Header, replica replica) (*http.Response
 		return nil, errNoReplica
 	}
 	x.upstream = replica.address
-	response, err := x.send(header, replica.transport(x.upload.isStreamed() || header["Upgrade"] != nil), replica.address, replica.dialect, replica.responses)
+	path := countedPath(x.request)
+	x.meter = x.newMeter(replica.account, replica.historyID, path, replica.account.slowLimit(path))
+	response, err := x.send(header, replica.transport(x.upload.isStreamed() || header["Upgrade"] != nil), replica.address, replica.dialect)
 	if err != nil {
 		replica.release()
 		return nil, err
@@ -95,17 +97,19 @@ func (x *exchange) tryLocal(header http.Header, replica replica) (*http.Response
 
 func (x *exchange) tryPeer(header http.Header, p *peer) (*http.Response, error) {
 	upgrade := header.Get("Upgrade") != ""
-	tunnel, err := x.snapshot.peers.openTunnel(x.request.Context(), p, x.route, &x.pass, upgrade, x.server.config.timeouts.peer)
+	path := countedPath(x.request)
+	tunnel, err := x.snapshot.peers.openTunnel(x.request.Context(), p, x.route, &x.pass, path, upgrade, x.server.config.timeouts.peer)
 	if err != nil {
 		return nil, err
 	}
 	x.upstream = p.Node
 	x.server.metrics.forwarded.WithLabelValues(p.Node).Inc()
-	return x.send(header, standardTransport{tunnel.transport(x.server.config.timeouts)}, p.Address, tunnel.dialect, nil)
+	x.meter = x.newPeerMeter(p, tunnel.header, path)
+	return x.send(header, standardTransport{tunnel.transport(x.server.config.timeouts)}, p.Address, tunnel.dialect)
 }
 
-// send makes one attempt. It leaves header unchanged for the next. counter is nil for a peer, which counts the request itself.
-func (x *exchange) send(header http.Header, transport transport, address string, d dialect, counter *responseCounter) (*http.Response, error) {
+// send makes one attempt. It leaves header unchanged for the next.
+func (x *exchange) send(header http.Header, transport transport, address string, d dialect) (*http.Response, error) {
 	attempt := *x.request
 	attempt.Header, attempt.Trailer, attempt.Close = header, x.request.Trailer.Clone(), false
 	attempt.URL = new(*x.request.URL)
@@ -117,9 +121,7 @@ func (x *exchange) send(header http.Header, transport transport, address string,
 		attempt.Header.Set("X-Forwarded-Prefix", (&url.URL{Path: x.route.prefix}).EscapedPath())
 	}
 	response, err := transport.roundTrip(&attempt, x)
-	if counter != nil {
-		counter.countAttempt(x, response, err)
-	}
+	x.meter.countResponse(response, err)
 	if err != nil && !errors.Is(err, errNoReplica) && !isTimeout(err) && isSafe(&attempt) && !x.repeated {
 		x.repeated = true // only once, in case this request is what crashes the replicas
 		err = fmt.Errorf("%w: %w", errNoReplica, err)

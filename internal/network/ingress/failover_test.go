@@ -165,7 +165,7 @@ func TestTunnelRequiresAnIngressIdentity(t *testing.T) {
 			config.Certificates = []tls.Certificate{pair}
 		}
 		caller, target := peers{transport: newPeerTransport(config, time.Minute)}, &peer{Peer: n.table.Peers[0]}
-		_, err := caller.openTunnel(t.Context(), target, &route{Host: shop}, &pass{}, false, time.Minute)
+		_, err := caller.openTunnel(t.Context(), target, &route{Host: shop}, &pass{}, "/", false, time.Minute)
 		expect(t, "tunnel opened with identity "+name, err == nil, name == "ingress")
 	}
 }

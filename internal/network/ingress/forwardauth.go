@@ -113,11 +113,15 @@ func (x *exchange) askSignIn(id string, header http.Header) bool {
 	case response.StatusCode >= http.StatusMultipleChoices:
 		x.answeredBy = auth.Module
 		x.upstream = check.upstream
+		x.meter = check.meter
 		x.respond(response)
 		return false
 	}
 	_, _ = io.CopyN(io.Discard, response.Body, maxBufferedBody) // so that the connection can be reused
 	x.visitor.add(response.Header, auth.Headers)
+	if len(x.visitor.headers) > 0 {
+		x.anonymous = false
+	}
 	return true
 }
 

@@ -32,6 +32,7 @@ func (s *Server) handleRequest(w http.ResponseWriter, r *http.Request) {
 	}
 	defer x.finish()
 	r.URL.RawPath = completeEscaping(r.URL.RawPath)
+	x.anonymous = isPlainGet(r) // before admit removes credentials
 	host := hostName(r.Host)
 	x.route = x.snapshot.routes.match(host, r.URL.Path)
 	switch {

@@ -30,11 +30,12 @@ type snapshot struct {
 
 // inputs turns the input files into snapshots. If a file cannot be loaded, its previous content stays in use.
 type inputs struct {
-	files    control.Client
-	log      *slog.Logger
-	timeouts timeouts
-	current  atomic.Pointer[snapshot]
-	attempts map[string]loadAttempt // by file name; used only by reloadChanged
+	files      control.Client
+	log        *slog.Logger
+	timeouts   timeouts
+	statistics *statistics
+	current    atomic.Pointer[snapshot]
+	attempts   map[string]loadAttempt // by file name; used only by reloadChanged
 
 	mu         sync.Mutex
 	meshRoutes []control.MeshRoute
@@ -50,6 +51,7 @@ type loadAttempt struct {
 
 func newInputs(config Config) *inputs {
 	in := &inputs{files: control.Client{Dir: config.Dir}, log: config.Log, timeouts: config.timeouts, attempts: map[string]loadAttempt{}}
+	in.statistics = newStatistics(config.timeouts)
 	in.current.Store(&snapshot{peers: &peers{}, superseded: make(chan struct{})})
 	return in
 }
@@ -97,12 +99,15 @@ func (in *inputs) reloadBackends() error {
 			previous := b
 			b = newBackend(spec, in.timeouts)
 			if previous != nil && previous.Container == spec.Container {
-				b.responses = previous.responses
 				b.wasListed.Store(previous.wasListed.Load())
+			}
+			if previous != nil && spec.Container == "" { // as in a held backend
+				b.historyID = previous.historyID
 			}
 		}
 		in.backends = append(in.backends, b)
 	}
+	in.statistics.track(in.backends)
 	// Publish first, so that a request that a retired backend refuses finds the successor.
 	in.publish(*in.current.Load())
 	in.retired = slices.DeleteFunc(in.retired, func(b *backend) bool { return b.drained.Err() != nil })

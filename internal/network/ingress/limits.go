@@ -24,6 +24,16 @@ const (
 	maxGuesses  = 10             // wrong passwords that a client can send at once
 	loginMemory = 24 * time.Hour // how long a login that has passed is exempt from that limit
 
+	maxUnused       = 256            // histories of containers without routes, and profiles of routes without containers
+	routeLifetime   = 24 * time.Hour // of such a profile
+	maxCountedPath  = 256            // bytes of a path that tell it from others
+	maxFailingPages = 32             // per container
+	listedPages     = 10             // in each list of a [control.History]
+	maxReports      = 8192           // waiting for one peer
+	maxReportBytes  = 16 << 20
+	reportDelay     = 50 * time.Millisecond // during which reports gather
+	reportTimeout   = 5 * time.Second
+
 	maxPassedThrough   = 1024 // connections to controllers
 	maxPassedPerClient = 64
 
@@ -54,6 +64,9 @@ type timeouts struct {
 	stream   time.Duration // for a body of unknown length to end or fill a buffer, before it counts as a stream
 	drain    time.Duration
 	quiet    time.Duration // without a request, before a stopping ingress closes idle connections
+	slow     time.Duration // the shortest wait for a response's headers that can count as slow
+	second   time.Duration // the length of an entry of [control.History.Seconds]
+	history  time.Duration // for which a container's history outlasts its routes
 }
 
 var defaultTimeouts = timeouts{
@@ -68,4 +81,7 @@ var defaultTimeouts = timeouts{
 	stream:   10 * time.Millisecond,
 	drain:    control.DrainTimeout,
 	quiet:    5 * time.Second,
+	slow:     2 * time.Second,
+	second:   time.Second,
+	history:  time.Hour,
 }

@@ -24,6 +24,7 @@ type peers struct {
 type peer struct {
 	control.Peer
 	failedAt atomic.Pointer[time.Time]
+	reports  reportQueue
 }
 
 func (p *peer) failedRecently() bool {
@@ -105,6 +106,8 @@ func (s *Server) handlePeer(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case control.TunnelPath:
 		s.handleTunnel(w, r)
+	case reportsPath:
+		s.handleReports(w, r)
 	case control.SummaryPath:
 		_ = json.NewEncoder(w).Encode(s.inputs.current.Load().summary) // the peer notices a failure
 	default:

@@ -44,7 +44,7 @@ type pooledConn struct {
 	idleSince time.Time // zero if the connection is new
 }
 
-func (p *connPool) roundTrip(r *http.Request, client informer) (*http.Response, error) {
+func (p *connPool) roundTrip(r *http.Request, client attemptObserver) (*http.Response, error) {
 	message := requestBuffers.Get().(*bytes.Buffer)
 	defer requestBuffers.Put(message)
 	message.Reset()
@@ -56,6 +56,8 @@ func (p *connPool) roundTrip(r *http.Request, client informer) (*http.Response, 
 		if err != nil {
 			return nil, err
 		}
+		client.connected()
+		client.uploaded()
 		keep := context.AfterFunc(ctx, func() { c.Close() })
 		var response *http.Response
 		err = c.send(message.Bytes(), p.timeout)
@@ -164,7 +166,7 @@ func (c *pooledConn) send(message []byte, timeout time.Duration) error {
 }
 
 // readResponse returns the final response, and passes on the informational ones before it.
-func (c *pooledConn) readResponse(r *http.Request, client informer) (*http.Response, error) {
+func (c *pooledConn) readResponse(r *http.Request, client attemptObserver) (*http.Response, error) {
 	for {
 		response, err := http.ReadResponse(c.reader, r)
 		switch {

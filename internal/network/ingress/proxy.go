@@ -86,8 +86,7 @@ func (x *exchange) copyBody(response *http.Response) error {
 	if response.Body == http.NoBody {
 		return nil
 	}
-	mediaType, _, _ := strings.Cut(response.Header.Get("Content-Type"), ";")
-	isStream := response.ContentLength < 0 || strings.EqualFold(strings.TrimSpace(mediaType), "text/event-stream")
+	isStream := response.ContentLength < 0 || isEventStream(response.Header)
 	buffer, flusher := copyBuffers.Get(), newPauseFlusher(x.ResponseWriter)
 	defer copyBuffers.Put(buffer)
 	defer flusher.release()
@@ -96,6 +95,9 @@ func (x *exchange) copyBody(response *http.Response) error {
 	}
 	for {
 		n, readErr := flusher.read(response.Body, buffer)
+		if readErr != nil {
+			x.meter.countBody(response, readErr)
+		}
 		if n > 0 {
 			if _, err := x.Write(buffer[:n]); err != nil {
 				return err

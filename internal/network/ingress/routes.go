@@ -38,6 +38,7 @@ type replica struct {
 	dialect
 	address string
 	needs   *requirement
+	account *account
 	*endpoint
 }
 
@@ -76,7 +77,9 @@ func buildRoutes(mesh []control.MeshRoute, backends []*backend, known conditions
 			}
 			if r := all.put(spec, module); spec.Redirect == "" {
 				address := net.JoinHostPort(b.Address, strconv.Itoa(spec.Port))
-				r.local = slices.Insert(r.local, 0, replica{b, dialectOf(spec), address, newRequirement(module, spec, b.Routes), b.endpoints[keyOf(spec)]})
+				needs := newRequirement(module, spec, b.Routes)
+				account := b.accounts[routeKey{r.Host, r.prefix}]
+				r.local = slices.Insert(r.local, 0, replica{b, dialectOf(spec), address, needs, account, b.endpoints[keyOf(spec)]})
 			}
 		}
 	}

@@ -148,7 +148,9 @@ func (s *Server) handleControl(request control.Request) control.Response {
 	switch request.Op {
 	case control.OpStatus:
 	case control.OpCounts:
-		response.Counts = s.inputs.readCounts()
+		response.Loads = s.inputs.statistics.readLoads()
+	case control.OpHistory:
+		response.History = s.inputs.statistics.readHistory(request.Container)
 	case control.OpListeners:
 		response.FDs = s.duplicateListeners()
 	case control.OpReloadTable:

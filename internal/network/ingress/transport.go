@@ -12,32 +12,46 @@ import (
 
 // transport sends one request to a replica.
 type transport interface {
-	// roundTrip passes informational responses to client, but none after it has returned.
-	roundTrip(r *http.Request, client informer) (*http.Response, error)
+	// roundTrip reports its progress to client, but not after it has returned.
+	roundTrip(r *http.Request, client attemptObserver) (*http.Response, error)
 }
 
-type informer interface {
-	inform(status int, header http.Header)
+// attemptObserver follows a request until its final response header.
+type attemptObserver interface {
+	connected()
+	uploaded()
+	inform(status int, header http.Header) // for an informational response
 }
 
 // standardTransport carries the requests that [connPool] cannot.
 type standardTransport struct{ *http.Transport }
 
-func (t standardTransport) roundTrip(r *http.Request, client informer) (*http.Response, error) {
+func (t standardTransport) roundTrip(r *http.Request, client attemptObserver) (*http.Response, error) {
 	var mu sync.Mutex
 	defer func() {
 		mu.Lock()
 		defer mu.Unlock()
 		client = nil
 	}()
-	trace := &httptrace.ClientTrace{Got1xxResponse: func(status int, header textproto.MIMEHeader) error {
+	notify := func(call func()) {
 		mu.Lock()
 		defer mu.Unlock()
 		if client != nil {
-			client.inform(status, http.Header(header))
+			call()
 		}
-		return nil
-	}}
+	}
+	trace := &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { notify(func() { client.connected() }) },
+		WroteRequest: func(info httptrace.WroteRequestInfo) {
+			if info.Err == nil {
+				notify(func() { client.uploaded() })
+			}
+		},
+		Got1xxResponse: func(status int, header textproto.MIMEHeader) error {
+			notify(func() { client.inform(status, http.Header(header)) })
+			return nil
+		},
+	}
 	return t.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
 }
 

@@ -21,7 +21,7 @@ import (
 // A tunnel is an HTTP/2 stream to a peer, which joins it to a new connection to a local replica. It carries one request.
 // The peer answers 200 only when it has that connection, so until then the request can safely go elsewhere.
 //
-// Ingresses of different versions must agree on these names, and on the query parameters host, prefix, upgrade and those of [pass].
+// Ingresses of different versions must agree on these names, and on the query parameters host, prefix, target, upgrade and those of [pass].
 const (
 	headerH2C       = "Mesh-H2c"
 	headerStripPath = "Mesh-Strip-Path"
@@ -36,15 +36,17 @@ var errPeerRestarting = errors.New("the ingress is restarting")
 type tunnel struct {
 	io.ReadCloser
 	dialect
+	header http.Header // of the peer's response
 	out    *io.PipeWriter
 	cancel context.CancelFunc
 }
 
 // openTunnel connects to a replica on p. Its errors match errNoReplica. The tunnel is closed when ctx is done.
-func (ps *peers) openTunnel(ctx context.Context, p *peer, r *route, checked *pass, upgrade bool, timeout time.Duration) (*tunnel, error) {
+func (ps *peers) openTunnel(ctx context.Context, p *peer, r *route, checked *pass, path string, upgrade bool, timeout time.Duration) (*tunnel, error) {
 	query := checked.query()
 	query.Set("host", r.Host)
 	query.Set("prefix", r.prefix)
+	query.Set("target", path)
 	query.Set("upgrade", strconv.FormatBool(upgrade))
 	return ps.openStream(ctx, p, control.TunnelPath, query, timeout)
 }
@@ -86,7 +88,7 @@ func (ps *peers) openStream(ctx context.Context, p *peer, path string, query url
 	if text := response.Header.Get(headerTimeout); text != "" {
 		d.timeout, _ = time.ParseDuration(text) // the default applies to an invalid one
 	}
-	return &tunnel{ReadCloser: response.Body, dialect: d, out: out, cancel: cancel}, nil
+	return &tunnel{ReadCloser: response.Body, dialect: d, header: response.Header, out: out, cancel: cancel}, nil
 }
 
 // transport returns a transport that sends one request through the tunnel.
@@ -142,7 +144,7 @@ func (s *Server) handleTunnel(w http.ResponseWriter, r *http.Request) {
 			}
 		case replica.Held:
 			status = statusHeld
-		case s.tunnelTo(replica, w, r, query.Get("upgrade") == "true"):
+		case s.tunnelTo(replica, w, r, query.Get("target"), query.Get("upgrade") == "true"):
 			return
 		case replica.Address != "" && status != statusHeld:
 			status = statusCrashed
@@ -152,7 +154,7 @@ func (s *Server) handleTunnel(w http.ResponseWriter, r *http.Request) {
 }
 
 // tunnelTo relays a tunnel until it ends. It returns false, without writing to w, if the replica is unavailable.
-func (s *Server) tunnelTo(replica replica, w http.ResponseWriter, r *http.Request, upgrade bool) bool {
+func (s *Server) tunnelTo(replica replica, w http.ResponseWriter, r *http.Request, path string, upgrade bool) bool {
 	if !replica.acquire() {
 		return false
 	}
@@ -173,6 +175,7 @@ func (s *Server) tunnelTo(replica replica, w http.ResponseWriter, r *http.Reques
 	if replica.timeout > 0 {
 		w.Header().Set(headerTimeout, replica.timeout.String())
 	}
+	describeAccount(w.Header(), replica.account, path)
 	tcp, out := conn.(*net.TCPConn), httpconn.FlushWriter{To: w}
 	_, _ = out.Write(nil) // sends the headers; a failure cancels the request's context
 	go func() {
@@ -184,12 +187,8 @@ func (s *Server) tunnelTo(replica replica, w http.ResponseWriter, r *http.Reques
 		_ = tcp.SetLinger(0) // with a connection per request, TIME_WAIT would use up the local ports
 	}
 	response := bufio.NewReader(tcp)
-	if upgrade || !replica.h2c { // HTTP/2 compresses the status
-		start := peekStatus(response)
-		replica.responses.countTunnelled(start, r.Context().Err() != nil)
-		if upgrade && start == "HTTP/1.1 101" {
-			release()
-		}
+	if upgrade && peekStatus(response) == "HTTP/1.1 101" {
+		release()
 	}
 	if relay(out, response) != nil {
 		panic(http.ErrAbortHandler) // resets the stream, so that a truncated response does not look complete
