@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"testing"
@@ -149,4 +150,90 @@ func TestResponsesAreClassified(t *testing.T) {
 func neverSlow(c *Config) {
 	c.timeouts.slow = time.Hour
 	c.timeouts.second = time.Hour
+}
+
+func TestRequestCountsFromItsStart(t *testing.T) {
+	t.Parallel()
+	eachPath(t, func(t *testing.T, front, back *node) {
+		back.run("v1", scripted)
+		leave := front.open("/hang")
+		back.awaitTotal("v1", control.Counts{Requests: 1})
+		leave()
+		expectTotal(t, front, back, "v1", control.Counts{Requests: 1})
+	}, neverSlow)
+}
+
+func TestRefusedConnectionIsNotCounted(t *testing.T) {
+	t.Parallel()
+	eachPath(t, func(t *testing.T, front, back *node) {
+		kill, _ := back.run("v1", scripted)
+		kill()
+		expect(t, "response", front.get("/"), unavailable)
+		expectTotal(t, front, back, "v1", control.Counts{})
+	})
+}
+
+func TestClientsFaultsAreNoErrors(t *testing.T) {
+	t.Parallel()
+	eachPath(t, func(t *testing.T, front, back *node) {
+		back.run("v1", scripted)
+		expect(t, "stalled upload", send(front.dial(true), "POST /", shop, "Content-Length: 100000")[:3], "408")
+		expect(t, "malformed upload", send(front.dial(true), "POST /", shop, "Transfer-Encoding: chunked", "", "no length")[:3], "400")
+		for _, http2 := range []bool{false, true} {
+			must(front.client(http2).RoundTrip(must(http.NewRequest(http.MethodGet, shopURL+"/stream", nil)))).Body.Close()
+		}
+		expectTotal(t, front, back, "v1", control.Counts{Requests: 4, Found: 2})
+	}, neverSlow, func(c *Config) { c.timeouts.stall = 500 * time.Millisecond })
+}
+
+func TestStoppingARetiredContainerCausesNoError(t *testing.T) {
+	t.Parallel()
+	eachPath(t, func(t *testing.T, front, back *node) {
+		kill, _ := back.run("v1", scripted)
+		front.open("/stream")
+		front.open("/hang")
+		back.awaitTotal("v1", control.Counts{Requests: 2, Found: 1})
+		back.run("v2", reply("new"))
+		kill()
+		expectTotal(t, front, back, "v1", control.Counts{Requests: 2, Found: 1})
+		expectTotal(t, front, back, "v2", control.Counts{Requests: 1, Found: 1}) // the repeated long poll
+	}, neverSlow)
+}
+
+func TestMissingCountsPathsThatAnotherContainerServed(t *testing.T) {
+	t.Parallel()
+	eachPath(t, func(t *testing.T, front, back *node) {
+		back.run("v1", scripted)
+		front.get("/page")
+		front.get("/search?q=1", "Cookie: a=b")
+		send(front.dial(true), "POST /order", shop, "Authorization: Bearer token")
+		front.get("/status-403")
+		front.awaitReports()
+		check(t, back.Remove(t.Context(), shopID))
+
+		_, renamed := startApp(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodPut {
+				w.WriteHeader(http.StatusNotFound)
+			}
+		})
+		renamed.ID = "store/web"
+		renamed.Container = "v2"
+		check(t, back.Set(t.Context(), renamed))
+		send(front.dial(true), "PUT /own", shop)
+		for _, path := range []string{"/page", "/search", "/order?id=1", "/status-403", "/unknown", "/own"} {
+			front.get(path)
+		}
+		expectTotal(t, front, back, "v2", control.Counts{Requests: 7, Missing: 3, Found: 1})
+	}, neverSlow)
+}
+
+func TestPeerCountsNothingForACallerThatDoesNotReport(t *testing.T) {
+	t.Parallel()
+	nodes := startMesh(t, 2)
+	nodes[1].run("v1", scripted)
+	peers := nodes[0].server.inputs.current.Load().peers
+	tunnel := must(peers.openStream(t.Context(), peers.byNode["n1"], control.TunnelPath, url.Values{"host": {shop}}, time.Minute))
+	defer tunnel.Close()
+	expect(t, "response", send(tunnel, "GET /", shop, "Connection: close"), "200")
+	expectTotal(t, nodes[0], nodes[1], "v1", control.Counts{})
 }
