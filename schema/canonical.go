@@ -39,10 +39,11 @@ func Digest(data []byte) string {
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// HashDeclaration returns the digest of the canonical declaration without its epoch, generation, hash, retries
+// HashDeclaration returns the digest of the canonical declaration without its epoch, generation, hash, retries, trials
 // and signature, so the same desired state always has the same hash.
 func HashDeclaration(d Declaration) (string, error) {
 	d.Retries = nil
+	d.Trials = nil
 	content := struct {
 		Declaration
 		Epoch      *int64  `json:"epoch,omitempty"`

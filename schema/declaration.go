@@ -22,6 +22,17 @@ type Declaration struct {
 	// until its resources or its entry change. If Retries is nil, every generation retries every module. The
 	// field is not part of Hash.
 	Retries map[string]int64 `json:"retries,omitzero"`
+	// Trials names the modules whose new version the host compares with the previous one. The field is not part of Hash.
+	Trials map[string]Trial `json:"trials,omitempty"`
+}
+
+// Trial asks a host to request the same pages from both versions of a module, and then to watch the visitors' requests.
+type Trial struct {
+	Generation int64 `json:"generation"` // of the declaration that first had it
+	// Seconds is the length of the soak. With 0, a replica is watched only briefly, and only if it has visitors.
+	Seconds float64 `json:"seconds,omitzero"`
+	// JobSeconds is how long ago the release's first job started, or 0 if it has none.
+	JobSeconds int64 `json:"jobSeconds,omitzero"`
 }
 
 // SetRetries carries over the previous declaration's Retries, and asks the host to retry the given modules.

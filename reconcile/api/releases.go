@@ -187,14 +187,14 @@ type ReleaseStep struct {
 	MaxFileBytes int64 `json:"maxFileBytes,omitzero"`
 	// SoakSeconds is how long the release watches this replica once it serves.
 	SoakSeconds float64 `json:"soakSeconds,omitzero"`
-	// Requests counts those that the replica has had since it began to serve. It is set only for a soak or a failure by errors, and
-	// only if the node counts them.
+	// Requests counts those of the replica's soak, and those of the previous version since a release job started. It is set only if the
+	// host has compared the two versions.
 	Requests *RequestCounts `json:"requests,omitempty"`
 	// Applied is when the nodes of this node's wave had all applied a push. Only a [PushWorkflow] waits for that in its last wave.
 	Applied time.Time `json:"applied,omitzero"`
 }
 
-// RequestCounts counts a replica's requests, and those that have failed with a status of 500 or more.
+// RequestCounts counts a replica's requests, and those that have failed.
 type RequestCounts struct {
 	Total  int64 `json:"total"`  // all requests, including the failed ones
 	Errors int64 `json:"errors"` // the failed requests

@@ -34,6 +34,6 @@ SELECT jsonb_object_agg(node, jsonb_build_object('resources', resources, 'invent
   (SELECT jsonb_object_agg(key, body->'inventory'->key) FROM unnest($2::text[]) key WHERE body->'inventory' ? key)))
 FROM mesh.reports,
   jsonb_path_query_array(body, '$.resources[*] ? (@.phase == "failing" || @.phase == "failed" || @.phase == "starting" || @.restarts > 0)') resources
-WHERE node = ANY($1) AND (resources <> '[]' OR body @? '$.inventory.`+errorrate.InventoryKey+`.* ? (exists(@.verdict) || exists(@.outage))')`,
+WHERE node = ANY($1) AND (resources <> '[]' OR body @? '$.inventory.`+errorrate.InventoryKey+`.*.outage')`,
 		nodes, sections)
 }

@@ -48,6 +48,8 @@ type Update struct {
 	Order splice.State
 	// Retry lists the modules that the host should try again if it has failed to apply them.
 	Retry []string
+	// Trials has the modules whose new version the host should compare with the previous one.
+	Trials map[string]schema.Trial
 	// Release is the ID of the release that makes the change.
 	Release int64
 	// Partners lists the modules between which the same push passes host names.
@@ -90,7 +92,7 @@ func (d *Delivery) SendAll(ctx context.Context, c *extension.Context, tx pgx.Tx,
 		case last.Suspended != "":
 			return nil, &api.Error{Code: api.CodeBlocked, Message: update.Node + " is " + last.Suspended, Remedy: "mesh node resume " + update.Node}
 		}
-		all[i] = outgoing{last: last, retry: update.Retry}
+		all[i] = outgoing{last: last, retry: update.Retry, trials: update.Trials}
 		if all[i].next, err = update.Edit(last); err != nil {
 			return nil, err
 		}
@@ -150,7 +152,9 @@ type outgoing struct {
 	last  Pushed
 	next  splice.State
 	retry []string // see [Update.Retry]
-	whole bool     // an operator pushes the node's whole desired state
+	// trials are those of [Update.Trials].
+	trials map[string]schema.Trial
+	whole  bool // an operator pushes the node's whole desired state
 }
 
 // signIfNeeded signs and encodes o.next as a new generation. It returns no record if delivering the last one again is enough.
@@ -167,6 +171,7 @@ func (d *Delivery) signIfNeeded(o outgoing, progress nodeProgress) (Pushed, *pus
 	}
 	next.Generation, next.Retries, next.Signature = progress.Next, nil, nil
 	next.SetRetries(last.Retries, retry...)
+	next.Trials = o.nextTrials(next.Generation)
 	signed, err := Sign(d.config.Key, d.config.Epoch, next.Declaration, next.Generation)
 	if err != nil {
 		return last, nil, err
@@ -174,6 +179,22 @@ func (d *Delivery) signIfNeeded(o outgoing, progress nodeProgress) (Pushed, *pus
 	next.Declaration = signed
 	record, err := newPushRecord(signed, next.Assignments)
 	return Pushed{State: next, Report: last.Report}, record, err
+}
+
+// nextTrials returns the new trials, and the earlier ones of unchanged modules that the host may not have applied yet.
+func (o outgoing) nextTrials(generation int64) map[string]schema.Trial {
+	trials := map[string]schema.Trial{}
+	for module, trial := range o.last.Trials {
+		outcome, _ := o.last.Report.ModuleOutcome(module, trial.Generation)
+		if outcome != api.NodeApplied && !slices.Contains(o.retry, module) && splice.SameModule(o.last.State, o.next, module) {
+			trials[module] = trial
+		}
+	}
+	for module, trial := range o.trials {
+		trial.Generation = generation
+		trials[module] = trial
+	}
+	return trials
 }
 
 // nodeProgress determines the generation of a node's next push.

@@ -242,7 +242,7 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 			module.Pin = &pin
 		}
 		if outage := errorRates[name].Outage; outage.MostFail() && module.Cause == "" {
-			module.Cause = fmt.Sprintf("%d of %d requests have failed, for more than a minute", outage.Errors, outage.Requests)
+			module.Cause = fmt.Sprintf("%d of %d requests have failed, for more than a minute", outage.Failed(), outage.Requests)
 		}
 		switch {
 		case f.isModuleFailing(name), errorRates[name].Outage.MostFail():

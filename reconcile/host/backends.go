@@ -21,7 +21,6 @@ func (e *environment) ingressClient() control.Client {
 // backendRouter tells the ingress which container gets each resource's requests.
 type backendRouter struct {
 	*environment
-	errorRates  *errorWatch
 	monitorsDue *dueModules
 	prober      *prober
 }
@@ -82,11 +81,16 @@ func (br *backendRouter) routeTo(ctx context.Context, r schema.Resource, contain
 	if !c.Running() {
 		return fmt.Errorf("exited with code %d before it could serve its routes", c.ExitCode)
 	}
-	b := newBackend(r, container)
-	b.Address, b.PID = br.prober.findListeningAddress(ctx, c, routePorts(r.Routes), ""), c.PID
-	br.errorRates.expectSwitch(ctx)
 	defer br.monitorsDue.add(schema.ModuleOf(r.ID))
-	return br.ingressClient().Switch(ctx, b)
+	return br.ingressClient().Switch(ctx, br.backendOf(ctx, r, c))
+}
+
+// backendOf returns the backend for a running container of r.
+func (br *backendRouter) backendOf(ctx context.Context, r schema.Resource, c engine.Container) control.Backend {
+	b := newBackend(r, c.ID)
+	b.Address = br.prober.findListeningAddress(ctx, c, routePorts(r.Routes), "")
+	b.PID = c.PID
+	return b
 }
 
 // restartContainer drains and restarts a container. The ingress holds its requests until the caller calls routeTo.

@@ -152,6 +152,7 @@ func (u *moduleUpdate) suspend(ctx context.Context, c engine.Container) error {
 	}
 	u.releaseStartSlot()
 	defer u.turn.Note(c.Resource() + " to stop")()
+	u.askBeforeStop(ctx, c)
 	u.drainContainer(ctx, c)
 	if !hasFinished(c) && c.Labels[engine.LabelRestart] != "always" {
 		u.node.updateState(func(s *state) { s.Suspended[c.Resource()] = true })
@@ -256,7 +257,8 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersion
 		// A run-once container from another version is abandoned and can be removed. During a rollback,
 		// however, keep exited containers so that the failed version's log can still be read.
 		abandonedRun := w.RunOnce && c.Labels[engine.LabelSpec] != w.Spec && (!u.restoring || !hasFinished(c))
-		obsolete := removeOtherVersions && (c.Previous || abandonedRun)
+		maySwitchBack := u.isSoaking() && c.Running() && hasBackend(u.trial.Before, c.Resource())
+		obsolete := removeOtherVersions && (c.Previous || abandonedRun) && !maySwitchBack
 		if !c.Next && !obsolete {
 			remaining = append(remaining, c)
 			continue

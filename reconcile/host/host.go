@@ -43,7 +43,7 @@ type Host struct {
 	resolver       resourceResolver
 	archives       archiveStore
 	routes         backendRouter
-	errorRates     errorWatch
+	soaker         soaker
 	ingressTable   ingressTable
 	containerFiles containerFileStore
 	volumeStore    volumeStore
@@ -153,7 +153,7 @@ func (h *Host) Run(ctx context.Context) error {
 	wg.Go(func() { h.store.serveProxy(ctx) })
 	wg.Go(func() { h.notifier.watchEngineEvents(ctx) })
 	wg.Go(func() { h.monitors.monitorContainers(ctx) })
-	wg.Go(func() { h.errorRates.watchErrors(ctx) })
+	wg.Go(func() { h.soaker.runSoaks(ctx) })
 	wg.Go(func() { h.acceptor.retryUnsaved(ctx) })
 	wg.Go(func() { h.address.watchAddress(ctx) })
 	wg.Go(func() { h.firewall.watchFirewall(ctx) })

@@ -22,12 +22,16 @@ type modulePlan struct {
 	release         *lastGoodRelease // the module's last working version; nil if there is nothing to roll back to
 	restoring       bool             // the steps are a rollback to the module's last working version
 	earlierRollback rollbackReason   // set if restoring
+	trial           trial            // zero if the version is not compared with the previous one
 }
 
 // mayHaveChanged reports whether the update had anything to do with the module's resources.
 func (p *modulePlan) mayHaveChanged() bool {
 	return len(p.steps)+len(p.snapshot.previous)+len(p.snapshot.leftovers) > 0
 }
+
+// isSoaking reports whether the update must leave the previous version's running containers and its files in place.
+func (p *modulePlan) isSoaking() bool { return p.trial.keepsBothVersions() && !p.restoring }
 
 // canRollBack reports whether a failure of this update would restore the module's last working version.
 func (p *modulePlan) canRollBack() bool {

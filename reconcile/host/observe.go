@@ -120,6 +120,9 @@ func (ob *observer) observeContainers(found []engine.Container, s *machineSnapsh
 	}
 	for id, c := range s.containers {
 		_, unproven := s.previous[id]
+		if phase := ob.node.trialOf(schema.ModuleOf(id)).Phase; unproven && phase != "" && phase != trialAsking {
+			unproven = ob.releases.findResource(id).Spec != c.Labels[engine.LabelSpec] // the previous one stays during a soak
+		}
 		s.observed.Items[id] = Item{
 			Type: schema.TypeContainer, Spec: c.Labels[engine.LabelSpec], Made: true, Running: c.Running() || c.Status == "restarting",
 			Ended: hasFinished(c), Trigger: ob.owned.get(id).Trigger, Unproven: unproven,

@@ -70,6 +70,9 @@ func (mp *modulePlanner) planModule(
 	p := &modulePlan{declaration: d, module: module, listing: listing}
 	p.earlierRollback, p.restoring = rollbacks[module]
 	p.release = mp.releases.get(module)
+	if t := mp.node.trialOf(module); t.Attempt != "" && t.Attempt == attemptID(d, module) {
+		p.trial = t
+	}
 	p.nodeResources = mp.resolver.withRollbacks(d.Resources, rollbacks)
 	p.paths = newPathResolver(mp.layout, p.nodeResources)
 	p.resources = mp.resolver.resolveModule(p.nodeResources, module, rollbacks)
@@ -80,7 +83,8 @@ func (mp *modulePlanner) planModule(
 	// Do not remove a rolled-back module's secret files: its old version may need secrets that the failed
 	// version no longer declares.
 	p.steps = slices.DeleteFunc(Plan(p.inStartOrder(), p.snapshot.observed, mp.planRules(p)), func(step Step) bool {
-		return p.restoring && step.Action == Remove && (strings.Contains(step.ID, secretInfix) || strings.Contains(step.ID, credentialInfix))
+		isSecret := strings.Contains(step.ID, secretInfix) || strings.Contains(step.ID, credentialInfix)
+		return step.Action == Remove && (p.isSoaking() || (p.restoring && isSecret))
 	})
 	return p, nil
 }

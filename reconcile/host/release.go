@@ -142,6 +142,17 @@ func (s *lastGoodStore) saveRelease(module string, r *lastGoodRelease) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.succeed(s.byModule[module])
+	return s.store(module, r)
+}
+
+// replace makes r the last working version again, as it was.
+func (s *lastGoodStore) replace(module string, r *lastGoodRelease) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.store(module, r)
+}
+
+func (s *lastGoodStore) store(module string, r *lastGoodRelease) error {
 	if reflect.DeepEqual(s.byModule[module], r) {
 		return nil
 	}

@@ -33,7 +33,6 @@ type reporter struct {
 	*environment
 	address      *addressWatch
 	devices      *deviceInventory
-	errorRates   *errorWatch
 	firewall     *firewallState
 	gate         *dataGate
 	ingressTable *ingressTable
@@ -42,6 +41,7 @@ type reporter struct {
 	prefetcher   *imagePrefetcher
 	protection   *protection
 	releases     *lastGoodStore
+	routes       *backendRouter
 	runners      *runner.Set
 	site         *siteRelay
 	written      *writtenFiles
@@ -59,7 +59,7 @@ func (rp *reporter) report(ctx context.Context) schema.Report {
 	}
 	capacity, diskFree := readCapacity("", rp.layout.State), files.FreeSpace(rp.layout.State)
 	used := rp.inventory.measureUsage(capacity, diskFree)
-	errorRates := rp.errorRates.currentStatuses(ctx)
+	errorRates := rp.routes.readErrorRates(ctx)
 	rp.node.mu.Lock()
 	defer rp.node.mu.Unlock()
 	statuses := rp.node.modules.allStatuses(rp.node.declaration)
@@ -88,7 +88,7 @@ func (rp *reporter) report(ctx context.Context) schema.Report {
 		setInventory(&r, schema.InventoryReleases, manifests)
 	}
 	setInventory(&r, schema.InventoryModules, rp.node.moduleStatuses())
-	if len(errorRates) > 0 {
+	if errorRates = rp.node.withTrials(errorRates); len(errorRates) > 0 {
 		setInventory(&r, errorrate.InventoryKey, errorRates)
 	}
 	if waits := rp.runners.Waits(); len(waits) > 0 {

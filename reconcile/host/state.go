@@ -41,6 +41,8 @@ type state struct {
 	Stopped map[string]time.Time `json:"stopped,omitempty"`
 	// RolledBack maps a module's name to the reason its update was rolled back.
 	RolledBack map[string]rollbackReason `json:"rolledBack,omitempty"`
+	// Trials holds each module's comparison with its previous version, until the module changes again.
+	Trials map[string]trial `json:"trials,omitempty"`
 	// Suspended lists the old containers that the host stopped during an update and kept for rollback. A
 	// rollback must restart these, but not containers that exited by themselves.
 	Suspended map[string]bool `json:"suspended,omitempty"`
@@ -74,6 +76,7 @@ func (s *state) clone() state {
 	c.RolledBack, c.Suspended = cloneMap(s.RolledBack), cloneMap(s.Suspended)
 	c.Completed, c.FailedRuns = cloneMap(s.Completed), cloneMap(s.FailedRuns)
 	c.Modules, c.Repairs = cloneMap(s.Modules), slices.Clone(s.Repairs)
+	c.Trials = cloneMap(s.Trials)
 	return c
 }
 
@@ -105,6 +108,7 @@ func (s *state) startGeneration(d schema.Declaration, isRenewed func(module stri
 	retries := func(module, attempt string) bool { return d.Retries == nil || attempt != attemptID(d, module) }
 	maps.DeleteFunc(s.Held, func(id string, b blockedDefinition) bool { return retries(schema.ModuleOf(id), b.Attempt) })
 	maps.DeleteFunc(s.RolledBack, func(module string, r rollbackReason) bool { return retries(module, r.Attempt) })
+	maps.DeleteFunc(s.Trials, func(module string, t trial) bool { return retries(module, t.Attempt) })
 	maps.DeleteFunc(s.Stopped, func(id string, _ time.Time) bool { return isRenewed(schema.ModuleOf(id)) })
 	maps.DeleteFunc(s.Modules, func(module string, _ schema.ModuleStatus) bool { return isRenewed(module) })
 	maps.DeleteFunc(s.FailedRuns, func(id string, _ bool) bool { return isRenewed(schema.ModuleOf(id)) })

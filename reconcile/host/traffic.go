@@ -33,27 +33,39 @@ func canOverlap(r schema.Resource) bool {
 		!slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly })
 }
 
-// awaitRoutedContainer waits until a container with routes is healthy. If another container serves the routes, the new
-// one is left on standby for switchTraffic. Otherwise it gets the requests at once.
+// awaitRoutedContainer waits until a container with routes is healthy, and no worse than its predecessor. If another container serves
+// the routes, the new one is left on standby for switchTraffic. Otherwise it gets the requests at once.
 func (u *moduleUpdate) awaitRoutedContainer(ctx context.Context, w DesiredResource, wait healthWait) error {
+	comparison := u.newComparison(w, wait)
 	current := u.routes.backends()[w.ID]
-	if !isServing(current) || current.Container == wait.container {
-		wait.onHealthy = func() {
-			u.logIngressError(w.ID, u.routes.routeTo(ctx, w.Resource, wait.container))
+	if comparison != nil && !isServing(current) {
+		current = comparison.previous // it may have another ID
+	}
+	takesOver := isServing(current) && current.Container != wait.container
+	route := func() error { return u.routes.routeTo(ctx, w.Resource, wait.container) }
+	if takesOver {
+		u.standby.Store(w.ID, wait.container)
+		u.overlaps.candidates.Store(wait.container, true)
+		route = func() error { return nil }
+	}
+	asking := u.prepareAsking(w, comparison, route)
+	defer asking.stop()
+	wait.mustStayUp = wait.mustStayUp || takesOver
+	wait.onHealthy = func() {
+		asking.start()
+		if !takesOver || (wait.check != nil && hasProbe(wait.check.Health)) { // an open port proves little, so the container must also stay up
 			u.ready[w.ID].fire()
 		}
-		if err := u.awaitHealth(w, wait); err != nil {
-			return err
-		}
-		return u.routes.routeTo(ctx, w.Resource, wait.container)
 	}
-	u.standby.Store(w.ID, wait.container)
-	u.overlaps.candidates.Store(wait.container, true)
-	wait.mustStayUp = true
-	if wait.check == nil || !hasProbe(wait.check.Health) {
-		wait.onHealthy = nil // an open port proves little, so wait until the container has also stayed up
+	if err := u.awaitHealth(w, wait); err != nil {
+		return err
 	}
-	return u.awaitHealth(w, wait)
+	asking.start()
+	u.ready[w.ID].fire()
+	if err := asking.wait(); err != nil {
+		return err
+	}
+	return route()
 }
 
 // switchTraffic waits until all of the module's resources are ready, then routes requests to the containers on standby.
@@ -66,6 +78,9 @@ func (u *moduleUpdate) switchTraffic(ctx context.Context) {
 			case <-u.active.Done():
 			}
 		}
+	}
+	for _, w := range u.resources {
+		u.awaitAsking(w.ID)
 	}
 	for _, w := range u.resources {
 		container, onStandby := u.endOverlap(w.ID)
@@ -96,13 +111,17 @@ func (u *moduleUpdate) drainContainer(ctx context.Context, c engine.Container) {
 	u.callFaultInjectionHook(PointDrained)
 }
 
-// switchBack returns c's requests to the container of the last working version, and reports whether that still runs.
+// switchBack returns c's requests to the container that it has replaced, and reports whether that still runs. That is of the last
+// working version, or of the declared one if a rollback arrives during a soak.
 func (u *moduleUpdate) switchBack(ctx context.Context, c engine.Container) bool {
-	previous, released := u.snapshot.previous[c.Resource()], u.release.findResource(c.Resource())
-	if !previous.Running() || previous.ID == c.ID || previous.Labels[engine.LabelSpec] != released.Spec {
+	previous, target := u.snapshot.previous[c.Resource()], u.release.findResource(c.Resource())
+	if w, _ := findResourceByID(u.resources, c.Resource()); w.Spec == previous.Labels[engine.LabelSpec] {
+		target = lastGoodResource{Resource: w.Resource, Spec: w.Spec}
+	}
+	if !previous.Running() || previous.ID == c.ID || previous.Labels[engine.LabelSpec] != target.Spec {
 		return false
 	}
-	return len(released.Resource.Routes) > 0 && u.routes.routeTo(ctx, released.Resource, previous.ID) == nil
+	return len(target.Resource.Routes) > 0 && u.routes.routeTo(ctx, target.Resource, previous.ID) == nil
 }
 
 // syncBackends repairs the module's backends at the end of its update. A backend that is missing or has lost its

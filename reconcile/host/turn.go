@@ -92,9 +92,6 @@ func (t *moduleTurn) update(ctx context.Context) (*moduleUpdate, error) {
 	}
 	u.adoptUnrecordedResources()
 	u.apply(ctx, t.Turn)
-	if t.Current.Err() == nil && !u.retry.Load() {
-		u.routes.errorRates.setVersion(t.Module, u.releases.get(t.Module), u.declaration.Generation, u.routes.backends())
-	}
 	u.recordEarlierRollback()
 	u.removeUnusedNetworks(ctx)
 	return u, nil
@@ -149,7 +146,7 @@ func (t *moduleTurn) report(u *moduleUpdate, observeErr error) runner.Result {
 	early.Go(func() {
 		if isFirstAttempt && backoff.Sleep(checking, slowCheck) {
 			t.statuses.refreshModule(t.Current, t.Module, nil, false)
-			t.recordOutcome(outcome)
+			t.recordOutcome(outcome, u.trial.Phase)
 		}
 	})
 	listing := u.listing
@@ -159,7 +156,7 @@ func (t *moduleTurn) report(u *moduleUpdate, observeErr error) runner.Result {
 	t.statuses.refreshModule(t.Current, t.Module, listing, true)
 	done()
 	early.Wait()
-	t.recordOutcome(outcome)
+	t.recordOutcome(outcome, u.trial.Phase)
 	if summarizeFailures(u.declaration, failures).outcome == OutcomeFailed {
 		return runner.Failed
 	}
@@ -167,9 +164,12 @@ func (t *moduleTurn) report(u *moduleUpdate, observeErr error) runner.Result {
 }
 
 // recordOutcome stores the module's outcome for the next report, which also saves it to disk.
-func (t *moduleTurn) recordOutcome(outcome schema.ModuleStatus) {
+func (t *moduleTurn) recordOutcome(outcome schema.ModuleStatus, phase trialPhase) {
 	t.node.mu.Lock()
 	defer t.node.mu.Unlock()
+	if t.node.isCurrent(t.Turn) {
+		t.node.endTrial(t.Module, phase, outcome.Outcome)
+	}
 	if t.node.isCurrent(t.Turn) && !reflect.DeepEqual(t.node.state.Modules[t.Module], outcome) {
 		t.node.state.Modules[t.Module] = outcome
 		trySignal(t.resultDue)

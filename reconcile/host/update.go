@@ -34,6 +34,7 @@ type moduleUpdate struct {
 	reason        atomic.Pointer[rollbackReason] // the first failure that requires a rollback
 	retry         atomic.Bool                    // the engine or a login is unavailable, so retry instead of rolling back
 	healthChecks  sync.WaitGroup
+	askings       sync.Map // maps a resource id to its *asking
 	passed        passedWaits
 	suspended     sync.Map                 // has the IDs of the containers that the update has stopped
 	handovers     sync.Map                 // maps a resource id to its fileHandover
@@ -67,6 +68,7 @@ func (u *moduleUpdate) apply(ctx context.Context, turn *runner.Turn) {
 	if len(u.steps) > 0 {
 		u.callFaultInjectionHook(PointStaged)
 	}
+	u.beginTrial()
 	u.removeObsoleteResources(ctx)
 	u.releaseClaims(ctx)
 	turn.Reach(runner.Released)
@@ -214,7 +216,8 @@ func (u *moduleUpdate) commitOrRollBack(ctx context.Context) {
 		u.removeUnusedResources(ctx, false)
 	default:
 		u.saveLastGoodRelease()
-		u.cleansUpLater = u.replacesOnlyStaticServers()
+		u.startSoak(ctx)
+		u.cleansUpLater = u.replacesOnlyStaticServers() && !u.isSoaking()
 		if !u.cleansUpLater {
 			u.removeUnusedResources(ctx, true)
 		}
@@ -361,7 +364,7 @@ func (u *moduleUpdate) removeUnusedResources(ctx context.Context, fullyApplied b
 		}
 	}
 	for _, step := range u.steps {
-		removalDue := step.Action == Remove && fullyApplied && !u.isRemovalThatMustRunFirst(step)
+		removalDue := step.Action == Remove && fullyApplied && !u.isSoaking() && !u.isRemovalThatMustRunFirst(step)
 		if step.Action == Forget || removalDue {
 			if err := u.removeResource(ctx, step); err != nil {
 				u.recordFailure(step.ID, resourceFailure{cause: err.Error()})

@@ -36,6 +36,7 @@ type updater struct {
 	routes         *backendRouter
 	runners        *runner.Set
 	secrets        *redactor
+	soaksDue       chan struct{}
 	supervisor     *services.Supervisor
 	volumeStore    *volumeStore
 	written        *writtenFiles

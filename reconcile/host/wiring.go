@@ -64,10 +64,7 @@ func (h *Host) wire() {
 	h.archives.releases = h.releases
 	h.archives.store = h.store
 
-	h.errorRates.environment = &h.environment
-	h.errorRates.wake = make(chan struct{}, 1)
 	h.routes.environment = &h.environment
-	h.routes.errorRates = &h.errorRates
 	h.routes.monitorsDue = &h.monitorsDue
 	h.routes.prober = h.prober
 
@@ -187,7 +184,7 @@ func (h *Host) wire() {
 		environment: env, broker: &h.broker, gate: &h.gate, node: &h.node, resolver: &h.resolver, store: h.store,
 	}
 	h.reporter = reporter{
-		environment: env, address: &h.address, devices: &h.devices, errorRates: &h.errorRates, firewall: &h.firewall, gate: &h.gate,
+		environment: env, address: &h.address, devices: &h.devices, routes: &h.routes, firewall: &h.firewall, gate: &h.gate,
 		ingressTable: &h.ingressTable, inventory: &h.inventory, node: &h.node, prefetcher: &h.prefetcher,
 		protection: &h.protection, releases: h.releases, runners: h.runners, site: &h.site, written: &h.written,
 	}
@@ -259,6 +256,10 @@ func (h *Host) wire() {
 	h.pathWriter = pathWriter{
 		environment: env, containerFiles: &h.containerFiles, locks: h.locks, node: &h.node, owned: h.owned,
 	}
+	h.soaker = soaker{
+		environment: env, due: make(chan struct{}, 1), node: &h.node, releases: h.releases, routes: &h.routes, runners: h.runners,
+		secrets: &h.secrets,
+	}
 	h.updater = updater{
 		environment: env, archives: &h.archives, containerFiles: &h.containerFiles, factory: &h.factory,
 		firewall: &h.firewall, gate: &h.gate, healthLog: &h.healthLog, locks: h.locks, logKeeper: &h.logKeeper,
@@ -266,7 +267,7 @@ func (h *Host) wire() {
 		owned: h.owned, pathWriter: &h.pathWriter, planner: &h.planner, prefetcher: &h.prefetcher, prober: h.prober,
 		protection: &h.protection, pruner: &h.pruner, releases: h.releases, resolver: &h.resolver, routes: &h.routes,
 		runners: h.runners, secrets: &h.secrets, supervisor: h.supervisor, volumeStore: &h.volumeStore,
-		written: &h.written,
+		soaksDue: h.soaker.due, written: &h.written,
 	}
 }
 

@@ -1,50 +1,43 @@
-// Package errorrate decides whether too many of a replica's requests fail. The host counts them with a [Tracker], and reports a
-// [Status] for each module. The controller decides what that means for a release.
+// Package errorrate decides whether a new version fails more of its visitors' requests than the previous one. The ingress counts them,
+// the host judges them with a [Soak], and reports a [Status] for each module.
 package errorrate
 
 import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/mesh-control/mesh/internal/network/ingress/control"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// InventoryKey is the key in a report's inventory that maps each module with routes to its [Status]. Older hosts omit it, and so do
-// those with an older ingress.
+// InventoryKey is the key in a report's inventory that maps each module with requests or a soak to its [Status].
 const InventoryKey = "errorRates"
 
-// Counts holds a number of requests, and of the errors among them.
-type Counts struct {
-	Requests int64 `json:"requests,omitempty"`
-	Errors   int64 `json:"errors,omitempty"`
-}
+// Counts describes a number of requests.
+type Counts = control.Counts
 
-// Plus returns the sum of two counts.
-func (c Counts) Plus(other Counts) Counts {
-	return Counts{Requests: c.Requests + other.Requests, Errors: c.Errors + other.Errors}
-}
-
-// Share returns the share of errors, which is 0 without requests.
-func (c Counts) Share() float64 { return float64(c.Errors) / float64(max(c.Requests, 1)) }
-
-// MostFail reports whether more than half of the requests have failed.
-func (c Counts) MostFail() bool { return 2*c.Errors > c.Requests }
-
-// Verdict compares a version's errors with those of the last version that worked.
+// Verdict is the result of a soak in which requests have failed.
 type Verdict string
 
-// The verdicts. The zero value means that the version is not known to be worse.
+// The verdicts. The zero value means that there is nothing to report.
 const (
-	// Unavailable is like Worse, but needs the application's own 503 responses, which still occur. They may be a warm-up.
-	Unavailable Verdict = "unavailable"
-	Worse       Verdict = "worse"
+	// Worse means that the host has rolled the version back, if it had a previous one.
+	Worse Verdict = "worse"
+	// Shared means that the previous version fails the same requests.
+	Shared Verdict = "shared"
+	// Returned means that requests still fail, but the previous version was tried again and was no better.
+	Returned Verdict = "returned"
+	// Converted means that the version is worse but stays, because it works for most requests and may have converted its data.
+	Converted Verdict = "converted"
 )
 
 // Status describes the requests of the version of a module that runs on a node.
 type Status struct {
-	// Generation is that of the declaration in which the host first applied the version, since its own start.
-	Generation int64 `json:"generation"`
-	// Seen counts the version's requests. With a verdict, it and Previous cover only the container that has caused it.
+	// Generation is that of the declaration that has asked for the version's soak, or 0.
+	Generation int64 `json:"generation,omitempty"`
+	// Soaking is set until the host has decided and has removed the other version. The module's outcome is not final until then.
+	Soaking bool `json:"soaking,omitempty"`
+	// Seen counts the requests of the soak, and Previous those with which it is compared.
 	Seen     Counts  `json:"seen,omitzero"`
 	Previous Counts  `json:"previous,omitzero"`
 	Verdict  Verdict `json:"verdict,omitempty"`
@@ -56,11 +49,11 @@ type Status struct {
 
 // DescribeVerdict returns the counts behind the verdict.
 func (s Status) DescribeVerdict() string {
-	seen := fmt.Sprintf("%d of %d requests failed", s.Seen.Errors, s.Seen.Requests)
+	seen := fmt.Sprintf("%d of %d requests failed", s.Seen.Failed(), s.Seen.Requests)
 	if s.Previous.Requests == 0 {
 		return seen
 	}
-	return fmt.Sprintf("%s, against %d of %d with the previous version", seen, s.Previous.Errors, s.Previous.Requests)
+	return fmt.Sprintf("%s, against %d of %d with the previous version", seen, s.Previous.Failed(), s.Previous.Requests)
 }
 
 // ReportOf returns a report's statuses by module.

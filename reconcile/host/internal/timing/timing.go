@@ -37,6 +37,9 @@ type Waits struct {
 	HealthWindow time.Duration
 	// ReturnWindow is the least such time for a version that has worked before, because a rollback has nothing to return to.
 	ReturnWindow time.Duration
+	// HoldRelease is how long after its start a version that answers worse than a stopped one gets the held requests. The ingress
+	// holds them for a minute.
+	HoldRelease time.Duration
 	// ProbeTimeout limits a health check that declares no timeout, and the engine requests that a report needs.
 	ProbeTimeout time.Duration
 	// Recheck is the time between the checks of a container whose last check failed.
@@ -81,6 +84,7 @@ var Default = Waits{
 	Uptime:            func(schema.Resource) time.Duration { return 1200 * time.Millisecond },
 	HealthWindow:      2 * time.Minute,
 	ReturnWindow:      2 * time.Minute,
+	HoldRelease:       45 * time.Second,
 	ProbeTimeout:      3 * time.Second,
 	Recheck:           time.Second,
 	LoginWindow:       time.Minute,

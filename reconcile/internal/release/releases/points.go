@@ -143,6 +143,10 @@ func (p *planner) mayHaveData(module, node string) bool {
 	return hasLogin || slices.ContainsFunc(t.state().ResourcesOf(module), hasFiles) || len(reportedVolumes(p.last[node].Report, module)) > 0
 }
 
+func writesData(r schema.Resource) bool {
+	return slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly && !m.Disposable })
+}
+
 // reportedVolumes includes the volumes for an image's VOLUME, which no manifest lists.
 func reportedVolumes(report schema.Report, module string) (volumes []schema.Volume) {
 	_ = json.Unmarshal(report.Inventory[schema.InventoryVolumes], &volumes) // a node may report none

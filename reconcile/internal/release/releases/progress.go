@@ -73,7 +73,7 @@ func (r *runner) checkSentReplicas(ctx context.Context) (ready bool, _ error) {
 		case silence == nodeAwaited:
 			ready = false
 			r.Message = "waiting for " + s.Node + " to report"
-		case !r.judgeReplica(s, false):
+		case !r.judgeReplica(s):
 			ready = false
 			r.Message = "waiting for the replica on " + s.Node + " to be ready again"
 			if r.now.Sub(since) > stepTimeout && s.State != api.StepFailed {
@@ -158,9 +158,8 @@ func (r *release) awaitsConfirmation() bool {
 	return r.isPart() && r.findStep(api.StepReplica, api.StepDeferred) != nil && r.findStep(api.StepReplica, api.StepDone) == nil
 }
 
-// judgeReplica fails the step of a replica that has crashed, is unhealthy or fails its requests. It reports whether the replica is
-// ready. Only at the end of its soak do an application's own 503 responses count.
-func (r *runner) judgeReplica(s *step, soakEnded bool) (ready bool) {
+// judgeReplica fails the step of a replica that has crashed or is unhealthy. It reports whether the replica is ready.
+func (r *runner) judgeReplica(s *step) (ready bool) {
 	report := r.cache.trouble[s.Node]
 	statuses := r.changedProcesses(*s, report)
 	ready = true
@@ -173,8 +172,7 @@ func (r *runner) judgeReplica(s *step, soakEnded bool) (ready bool) {
 		}
 		ready = ready && status.Ready()
 	}
-	r.judgeErrors(s, report, soakEnded)
-	return ready && s.State != api.StepFailed
+	return ready
 }
 
 // changedProcesses returns the report's statuses of the containers and services that a step has changed or restarted. It omits a worker

@@ -68,7 +68,10 @@ type progress struct {
 
 	SoakSeconds *int     `json:"soakSeconds,omitempty"` // see [api.ReleaseIn.SoakSeconds]
 	Soak        soakRule `json:"soak,omitzero"`
-	Recheck     *recheck `json:"recheck,omitempty"`
+	// JobStarted is when the first release job started.
+	JobStarted time.Time `json:"jobStarted,omitzero"`
+	// BothFail is the failure with which the release ends, although every replica gets and keeps the new version.
+	BothFail string `json:"bothFail,omitempty"`
 	// UnreadySince is when the release began to wait for a replica that it had sent earlier; zero if it is not waiting.
 	UnreadySince time.Time `json:"unreadySince,omitzero"`
 	// SentUnconfirmed is set if an earlier release has sent the version, and no node has confirmed it.

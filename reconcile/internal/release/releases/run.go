@@ -172,11 +172,7 @@ func (r *runner) advanceOnce(ctx context.Context) (waiting bool, _ error) {
 	if r.restoreInherited() {
 		return false, nil
 	}
-	if waiting, err := r.awaitRecheck(ctx); err != nil {
-		return false, err
-	} else if waiting {
-		return true, nil
-	}
+	r.Failure = cmp.Or(r.Failure, r.BothFail)
 	return false, r.finish(ctx)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/network/hostnames"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // sendQueue collects the changes that are ready, so that those for one node share a declaration.
@@ -120,8 +121,12 @@ func separate(changes []change) (groups [][]change) {
 func (o *sendQueue) update(ctx context.Context, tx pgx.Tx, changes []change) delivery.Update {
 	r, node := o.sender, changes[0].step.Node
 	update := delivery.Update{Node: node, By: r.By, Order: r.Targets[node].state(), Release: r.ID}
+	update.Trials = map[string]schema.Trial{}
 	for _, c := range changes {
 		update.Retry = append(update.Retry, c.retry...)
+		if trial, isAsked := c.owner.trialOf(*c.step); isAsked {
+			update.Trials[c.step.Module] = trial
+		}
 	}
 	update.Edit = func(last delivery.Pushed) (splice.State, error) {
 		for _, c := range changes {

@@ -117,43 +117,45 @@ func (r *runner) confirmReplica(ctx context.Context, s *step, last *replicas.Nod
 	s.Optional = false
 	s.Blind = false
 	s.Restarts = countRestarts(r.changedProcesses(*s, r.cache.trouble[s.Node]))
-	if s.SoakSeconds == 0 {
+	if s.SoakSeconds == 0 && !trialStatus(*s, last).Soaking {
 		s.State = api.StepDone
+		r.noteVerdict(s, last)
 		return nil
 	}
 	s.Soak = &reportTimer{Started: r.now, HostStarted: last.Report.Agent.Clock}
 	return r.advanceSoak(ctx, s, last)
 }
 
-// advanceSoak watches the first replica, and ends its step once it has stayed ready for long enough.
+// advanceSoak watches a replica, and ends its step once it has stayed ready for long enough and its host has judged its requests.
 func (r *runner) advanceSoak(ctx context.Context, s *step, last *replicas.Node) error {
 	if err := r.cache.loadTrouble(ctx, r.tx, []string{s.Node}); err != nil {
 		return err
 	}
-	ended, err := r.awaitReport(ctx, s.Soak, r.Soak.Duration, last.Report, s.Node)
+	length := time.Duration(s.SoakSeconds * float64(time.Second))
+	ended, err := r.awaitReport(ctx, s.Soak, length, last.Report, s.Node)
 	if err != nil {
 		return err
 	}
-	rate := last.ErrorRate(s.Module)
-	countsRequests := rate.Generation >= s.Generation
-	ready := r.judgeReplica(s, ended)
+	trial := trialStatus(*s, last)
+	if !trial.Soaking {
+		r.noteVerdict(s, last)
+	}
+	ready := s.State != api.StepFailed && r.judgeReplica(s)
 	switch {
 	case s.State == api.StepFailed:
-	case ended && ready:
+	case ended && ready && !trial.Soaking:
 		s.State = api.StepDone
-		if countsRequests {
-			s.Requests = &api.RequestCounts{Total: rate.Seen.Requests, Errors: rate.Seen.Errors}
-			s.Message = s.Requests.String()
-		}
-	case ended && r.now.After(s.Soak.Started.Add(r.Soak.Duration+stepTimeout)):
+	case ended && r.now.After(s.Soak.Started.Add(length+stepTimeout)):
 		s.failUnready()
+	case ended && trial.Soaking:
+		s.Message = "it serves; waiting for the host to judge its requests"
 	case s.Soak.Requested:
 		s.Message = "waiting for the node's report at the end of the soak"
-	case countsRequests:
-		s.Message = fmt.Sprintf("it serves; watching for crashes and failed requests for %s", r.Soak.Duration)
+	case trial.Generation > 0:
+		s.Message = fmt.Sprintf("it serves; watching for crashes and failed requests for %s", length)
 		return r.noteEarlyURLs(ctx)
 	default:
-		s.Message = fmt.Sprintf("it runs; watching for crashes for %s", r.Soak.Duration)
+		s.Message = fmt.Sprintf("it runs; watching for crashes for %s", length)
 		return r.noteEarlyURLs(ctx)
 	}
 	return nil
@@ -197,10 +199,8 @@ func (r *release) describeSuccess() string {
 	if len(notes) > 0 {
 		return shortlist.Join(notes, "; ", namedInProgress)
 	}
-	for _, s := range r.Plan {
-		if s.Requests != nil {
-			return s.Requests.String()
-		}
+	if requests := r.countRequests(); requests != nil {
+		return requests.String()
 	}
 	return ""
 }

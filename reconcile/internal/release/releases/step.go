@@ -82,6 +82,7 @@ func (r *runner) advanceJob(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	if err != nil {
 		return err
 	}
+	r.JobStarted = cmp.Or(r.JobStarted, r.now)
 	s.Run, s.Message = run.ID, run.Message
 	switch {
 	case run.State == api.JobSucceeded:
@@ -162,10 +163,12 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	}
 	outcome, cause := last.Outcome(s.Module, s.Generation)
 	switch refused := r.refusedGrant(*s, last.Report); {
+	case trialStatus(*s, last).Soaking: // the version has served, whatever the host is trying now
+		r.addHostWarnings(*s, last.Report)
+		return r.confirmReplica(ctx, s, last)
 	case api.ApplyFailed(outcome):
-		s.State = api.StepFailed
-		s.Message = cmp.Or(cause, outcome)
 		s.Fault = last.Report.ModuleFault(s.Module)
+		r.failReplica(s, cmp.Or(cause, outcome))
 	case outcome != "" && refused != "":
 		s.State = api.StepFailed
 		s.Message = refused
