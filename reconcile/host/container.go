@@ -269,7 +269,8 @@ func (u *moduleUpdate) cleanUpContainers(ctx context.Context, removeOtherVersion
 		u.node.clearStoppedByHostFlag(c.Resource())
 	}
 	u.syncBackends(ctx, remaining)
-	if removeOtherVersions && u.mayHaveChanged() {
+	isPrevious := func(c engine.Container) bool { return c.Previous }
+	if removeOtherVersions && u.mayHaveChanged() && !slices.ContainsFunc(remaining, isPrevious) {
 		u.written.saveChangedKeys(ctx, u.modulePlan, remaining)
 	}
 	mounting := slices.Concat(remaining, u.listing.unsaved, u.written.unsaved.containers())

@@ -13,7 +13,7 @@ const (
 // second, so it is much lower than the accepted share of false alarms, which is 1 in 1,000.
 const (
 	certain = 1e-4
-	likely  = 1e-2
+	likely  = 2e-2
 )
 
 // rate is a number of requests, and of the failures among them.

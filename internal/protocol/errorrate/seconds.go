@@ -1,6 +1,7 @@
 package errorrate
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -43,18 +44,12 @@ func (s Seconds) latest(requests int64) (sum Counts) {
 	return sum
 }
 
-// failuresLast reports whether the failures span more than two seconds, and are more than one burst.
-func (s Seconds) failuresLast() bool {
-	var failing []int
-	var all, burst, previous int64
-	for i, c := range s {
-		failed := c.Errors + c.Slow + c.Missing
-		if failed > 0 {
-			failing = append(failing, i)
-		}
-		all += failed
-		burst = max(burst, previous+failed)
-		previous = failed
+// withoutBursts returns the counts without the two seconds that have the most failures, or nothing if only one other has any.
+func (s Seconds) withoutBursts() Counts {
+	failures := func(c Counts) int64 { return c.Errors + c.Slow + c.Missing }
+	worstFirst := slices.SortedFunc(slices.Values(s), func(a, b Counts) int { return cmp.Compare(failures(b), failures(a)) })
+	if len(s) < 4 || failures(worstFirst[3]) == 0 {
+		return Counts{}
 	}
-	return all-burst >= minFailures/2 && failing[len(failing)-1]-failing[0] >= 3
+	return Seconds(worstFirst[2:]).Sum()
 }

@@ -52,9 +52,10 @@ type Soak struct {
 // Judge decides from the new version's requests, after it has served for the given time.
 func (s Soak) Judge(seconds Seconds, elapsed time.Duration) Decision {
 	seen := seconds.Sum()
+	lasting := seconds.withoutBursts()
 	stillFails := seconds.latest(4).Failed() > 0
 	switch {
-	case seen.Failed() >= minFailures && stillFails && seconds.failuresLast() && isWorse(seen, s.Before, certain):
+	case stillFails && lasting.Failed() >= minFailures && isWorse(lasting, s.Before, certain):
 		return Fail
 	case elapsed < s.Length:
 		return Continue

@@ -28,6 +28,8 @@ func main() {
 		os.Exit(3)
 	case "web": // web BEHAVIOUR: see serveWeb
 		go serveWeb(os.Args[2])
+	case "faults": // see serveFaults
+		go serveFaults()
 	case "stubborn": // ignores SIGTERM
 		signal.Ignore(syscall.SIGTERM)
 		time.Sleep(time.Hour)

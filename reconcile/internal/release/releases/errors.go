@@ -21,7 +21,7 @@ func (r *runner) trialOf(s step) (schema.Trial, bool) {
 	if !r.JobStarted.IsZero() {
 		trial.JobSeconds = 1 + int64(r.now.Sub(r.JobStarted).Seconds())
 	}
-	return trial, schema.HasRoutes(r.Targets[s.Node].state().ResourcesOf(s.Module))
+	return trial, true
 }
 
 // trialStatus returns what a node has reported about the trial of a step, or the zero value.

@@ -93,11 +93,14 @@ func (l *lab) serve(id int64, want string) api.Release {
 	return r
 }
 
-// reportErrors has each host report, for its version of blog, the status that rates has for it.
+// reportErrors has each host report, for its version of blog, the status that rates has for it. Only a trial has a verdict.
 func (l *lab) reportErrors(rates map[string]errorrate.Status) {
 	l.editReport = func(r *schema.Report) {
 		rate := rates[l.running[r.Node]["blog/run"]]
-		rate.Generation = r.Seen
+		rate.Generation = l.lastPushed(r.Node).Trials["blog"].Generation
+		if rate.Generation == 0 {
+			rate = errorrate.Status{Recent: rate.Recent, Outage: rate.Outage}
+		}
 		text, err := json.Marshal(map[string]errorrate.Status{"blog": rate})
 		l.check(err)
 		if r.Inventory == nil {

@@ -1,6 +1,7 @@
 package releases_test
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -21,63 +22,81 @@ func failing(verdict errorrate.Verdict, errors int64) errorrate.Status {
 	return errorrate.Status{Verdict: verdict, Seen: seen, Recent: seen, Previous: errorrate.Counts{Requests: 900}}
 }
 
-func TestErrorsDecideARelease(t *testing.T) {
-	withVolume := func(m *schema.Manifest) { m.Resources[0].Mounts = []schema.Mount{{Volume: "data", Target: "/data"}} }
+func withReleaseJob(m *schema.Manifest) {
+	job := m.Resources[0]
+	job.ID, job.Type, job.When = "migrate", schema.TypeJob, schema.WhenRelease
+	m.Resources = append(m.Resources, job)
+}
+
+func TestHostsVerdictDecidesARelease(t *testing.T) {
 	for name, c := range map[string]struct {
-		old, next      errorrate.Status
-		edit           func(*schema.Manifest)
+		next           errorrate.Status
+		edits          []func(*schema.Manifest)
 		soak           int
 		state, message string
-		held           []string
+		versions       string
 	}{
 		"worse, long before the end of the soak": {
-			next: failing(errorrate.Worse, 20), soak: 3600, state: api.ReleaseRolledBack, held: []string{"RolledBack"},
+			next: failing(errorrate.Worse, 20), soak: 3600, state: api.ReleaseRolledBack, versions: "n1=1 n2=1 n3=1",
 			message: "could not deploy blog on n1: 20 of 100 requests failed, against 0 of 900 with the previous version",
 		},
-		"as bad as before": {next: failing("", 30), soak: 1, state: api.ReleaseSucceeded, message: "30 of 100 requests failed"},
+		"as bad as before": {next: failing("", 30), soak: 1, state: api.ReleaseSucceeded, message: "90 of 300 requests failed"},
 		"no traffic":       {soak: 1, state: api.ReleaseSucceeded, message: "no request was seen"},
-		"503 to the end": {
-			next: failing(errorrate.Unavailable, 100), soak: 1, state: api.ReleaseRolledBack, held: []string{"RolledBack"}, message: "100 of 100 requests failed",
-		},
-		"no soak": {next: failing(errorrate.Worse, 100), state: api.ReleaseSucceeded},
+		"no soak":          {next: failing(errorrate.Worse, 100), state: api.ReleaseSucceeded},
 		"the previous version fails too": {
-			old: failing("", 100), next: failing(errorrate.Worse, 100), soak: 1, state: api.ReleaseRolledBack, message: "the previous version fails too",
+			next: failing(errorrate.Returned, 100), soak: 1, state: api.ReleaseSucceeded, message: "because the previous version fails too",
 		},
-		"some fail with a volume": {
-			next: failing(errorrate.Worse, 20), edit: withVolume, soak: 1, state: api.ReleaseSucceeded, message: "it may have converted its data",
+		"both fail after a job": {
+			next: failing(errorrate.Returned, 100), edits: []func(*schema.Manifest){withReleaseJob}, soak: 1, state: api.ReleaseFailed,
+			message: "the new version still serves, because the previous one fails too since the release job",
 		},
-		"most fail with a volume": {
-			old: failing("", 100), next: failing(errorrate.Worse, 90), edit: withVolume, soak: 1, state: api.ReleaseRolledBack, message: "90 of 100",
-		},
+		"some fail with a volume": {next: failing(errorrate.Converted, 20), soak: 1, state: api.ReleaseSucceeded, message: "it may have converted its data"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newPushLab(t)
-			l.reportErrors(map[string]errorrate.Status{"1": c.old, "2": c.next})
-			if c.edit == nil {
-				c.edit = func(*schema.Manifest) {}
-			}
-			l.build("blog", "2", c.edit)
+			l.reportErrors(map[string]errorrate.Status{"2": c.next})
+			l.build("blog", "2", c.edits...)
 			r := l.serve(l.firstPart(l.pushWith(api.PushIn{SoakSeconds: &c.soak}, "n1", "n2", "n3")[0]), c.state)
 			if _, event := l.lastEvent("blog"); !strings.Contains(r.Message, c.message) || event["message"] != r.Message {
 				t.Errorf("message = %q, event = %v, want both to contain %q", r.Message, event, c.message)
 			}
-			l.wantHeldBack("blog", c.held...)
-			if r.Failed() {
-				l.wantLog("n1 blog=2, n1 blog=1")
-				l.wantWarning(r, "mesh deploy blog --retry --soak 0")
+			l.wantVersions("blog", cmp.Or(c.versions, "n1=2 n2=2 n3=2"))
+			if c.state != api.ReleaseRolledBack {
+				l.wantHeldBack("blog")
+				return
 			}
+			l.wantHeldBack("blog", "RolledBack")
+			l.wantLog("n1 blog=2, n1 blog=1")
+			l.wantWarning(r, "mesh deploy blog --retry --soak 0")
 		})
 	}
 }
 
-func TestWarmUpWith503Succeeds(t *testing.T) {
+func TestReleaseWaitsForTheVerdictOfTheLastReplica(t *testing.T) {
 	l := newPushLab(t)
-	l.reportErrors(map[string]errorrate.Status{"2": failing(errorrate.Unavailable, 100)})
+	onLastNode := func(status errorrate.Status) {
+		l.reportErrors(map[string]errorrate.Status{"2": status})
+		report := l.editReport
+		l.editReport = func(r *schema.Report) {
+			if r.Node == "n3" {
+				report(r)
+			}
+		}
+	}
+	onLastNode(errorrate.Status{Soaking: true})
 	l.build("blog", "2", func(m *schema.Manifest) { m.Soak = new(1) })
 	id := l.deploy("blog")
-	l.serveUntil("the first replica soaks", func() bool { return l.isSoaking(id) })
-	l.reportErrors(map[string]errorrate.Status{"2": failing("", 50)})
-	l.serve(id, api.ReleaseSucceeded)
+	l.serveUntil("the last replica is watched", func() bool { return strings.Contains(l.current(id).Message, "on n3") && l.running["n3"]["blog/run"] == "2" })
+	if first, last := l.lastPushed("n1").Trials["blog"], l.lastPushed("n3").Trials["blog"]; first.Seconds != 1 || last.Generation == 0 || last.Seconds != 0 {
+		t.Errorf("trials = %+v on n1 and %+v on n3, want a soak only in the first", first, last)
+	}
+	onLastNode(failing(errorrate.Worse, 100))
+	l.apply(l.lastPushed("n3"))
+	l.serve(id, api.ReleaseRolledBack)
+	l.wantVersions("blog", "n1=1 n2=1 n3=1")
+	if trials := l.lastPushed("n3").Trials; len(trials) > 0 {
+		t.Errorf("trials of the rollback = %+v, want none", trials)
+	}
 }
 
 func TestOnlyALaterReportEndsTheSoakEvenAcrossARestart(t *testing.T) {
