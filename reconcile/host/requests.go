@@ -21,10 +21,11 @@ func (br *backendRouter) servingBackends(module string) (serving []control.Backe
 	return serving
 }
 
-// changedBackends returns the serving backends of the containers that differ between two versions, which may be nil.
+// changedBackends returns the serving backends of those containers of version a that version b, which may be nil, does not have.
 func (br *backendRouter) changedBackends(module string, a, b *lastGoodRelease) []control.Backend {
 	return slices.DeleteFunc(br.servingBackends(module), func(backend control.Backend) bool {
-		return a.findResource(backend.ID).Spec == b.findResource(backend.ID).Spec
+		spec := a.findResource(backend.ID).Spec
+		return spec == "" || spec == b.findResource(backend.ID).Spec
 	})
 }
 

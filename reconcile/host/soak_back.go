@@ -127,8 +127,7 @@ func (s *soak) switchBackends(ctx context.Context, from, to []control.Backend) {
 		s.logIngressError(b.ID, s.ingressClient().Switch(ctx, b))
 	}
 	for _, b := range from {
-		isOtherCopy := slices.ContainsFunc(to, func(other control.Backend) bool { return other.Group() == b.Group() }) && !hasBackend(to, b.ID)
-		if isOtherCopy {
+		if other := findCounterpart(to, b); other.ID != "" && other.ID != b.ID { // b is another copy, or has another name
 			s.logIngressError(b.ID, s.ingressClient().Switch(ctx, control.Backend{ID: b.ID, CopyOf: b.CopyOf, Routes: b.Routes, Held: true}))
 		}
 	}

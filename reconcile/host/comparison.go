@@ -34,7 +34,7 @@ func (u *moduleUpdate) newComparison(w DesiredResource, wait healthWait) *compar
 	if u.trial.Phase != trialAsking || u.restoring || !u.isNewWithRoutes(w) || copies.First(w.Resource) != w.ID {
 		return nil
 	}
-	previous := findPredecessor(u.trial.Before, w.Resource)
+	previous := findCounterpart(u.trial.Before, newBackend(w.Resource, ""))
 	if previous.Container == "" && hasProbe(wait.check.Health) {
 		return nil
 	}
@@ -42,12 +42,12 @@ func (u *moduleUpdate) newComparison(w DesiredResource, wait healthWait) *compar
 	return &comparison{backendRouter: u.routes, resource: w.Resource, container: wait.container, wait: wait, previous: previous, stored: stored}
 }
 
-// findPredecessor returns the backend that has had a resource's ID or, after a rename, one of its routes.
-func findPredecessor(backends []control.Backend, r schema.Resource) control.Backend {
-	pages := ask.OwnPages(newBackend(r, "").Routes)
+// findCounterpart returns the backend of another version that has the same ID or, after a rename, one of the same routes.
+func findCounterpart(backends []control.Backend, of control.Backend) control.Backend {
+	pages := ask.OwnPages(of.Routes)
 	var renamed control.Backend
 	for _, b := range backends {
-		if b.ID == r.ID {
+		if b.ID == of.ID {
 			return b
 		}
 		if slices.ContainsFunc(ask.OwnPages(b.Routes), func(page control.Page) bool { return slices.Contains(pages, page) }) {
