@@ -149,6 +149,7 @@ func (h *Host) Run(ctx context.Context) error {
 	defer h.upgrader.canUpgrade.Store(false)
 	h.ports.loadPortGuard(ctx)
 	h.gate.closeGateAfterBoot()
+	h.freeLeakedPorts(ctx)
 	h.guarded.startProtection(ctx, &wg)
 	wg.Go(func() { h.store.serveProxy(ctx) })
 	wg.Go(func() { h.notifier.watchEngineEvents(ctx) })

@@ -37,8 +37,7 @@ func describeListener(pid int, program string) string {
 		return "an unknown process: run ss -lntup on the node to find it"
 	}
 	process := fmt.Sprintf("process %d (%s)", pid, program)
-	// After a power cut during a container's start, Docker 20.10 restores its ports, and keeps them when the container is removed.
-	if program == "docker-proxy" {
+	if program == "docker-proxy" { // freeLeakedPorts cannot restart every engine
 		return process + ": if docker ps shows no container with this port, restart Docker, which can keep a port after a power cut"
 	}
 	return process

@@ -199,12 +199,12 @@ func isAlive(pid int) bool {
 }
 
 type processStat struct {
-	running, zombie, ignoresHangup bool
-	group, session, threads        int
+	running, zombie, ignoresHangup  bool
+	parent, group, session, threads int
 }
 
 func readProcessStat(pid int) (stat processStat, found bool) {
-	const state, group, session, threads, ignored = 0, 2, 3, 17, 30 // counted from the field after the name; see proc_pid_stat(5)
+	const state, parent, group, session, threads, ignored = 0, 1, 2, 3, 17, 30 // counted from the field after the name; see proc_pid_stat(5)
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
 	if len(fields) <= ignored {
@@ -216,6 +216,6 @@ func readProcessStat(pid int) (stat processStat, found bool) {
 	}
 	return processStat{
 		running: fields[state] == "R", zombie: fields[state] == "Z", ignoresHangup: number(ignored)&(1<<(unix.SIGHUP-1)) != 0,
-		group: number(group), session: number(session), threads: number(threads),
+		parent: number(parent), group: number(group), session: number(session), threads: number(threads),
 	}, true
 }

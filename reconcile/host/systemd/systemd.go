@@ -18,6 +18,15 @@ func Runs() bool {
 	return err == nil && initNamespace == ownNamespace && string(name) == "systemd\n"
 }
 
+// Restart restarts a unit, and waits until it has started.
+func Restart(ctx context.Context, unit string) error {
+	return withConnection(ctx, "restart "+unit, func(ctx context.Context, conn *dbus.Conn) error {
+		return runJob(ctx, func(done chan<- string) (int, error) {
+			return conn.RestartUnitContext(ctx, unit, "replace", done)
+		})
+	})
+}
+
 // withConnection calls fn with a connection to systemd. operation describes the call in errors.
 func withConnection(ctx context.Context, operation string, fn func(context.Context, *dbus.Conn) error) error {
 	conn, err := dbus.NewSystemdConnectionContext(ctx)
