@@ -44,6 +44,16 @@ if ! [ -e "$dir/began" ]; then
   rm -f /etc/gitconfig.lock
   git config --system user.name root
   git config --system user.email "root@$name"
+  # For "service docker restart". The loop below starts the engine again.
+  mkdir -p /etc/init.d
+  cat >/etc/init.d/docker <<'END'
+#!/bin/sh -e
+[ "$1" = restart ]
+pid=$(cat /run/docker.pid)
+kill "$pid"
+while [ -e "/proc/$pid" ]; do sleep 0.1; done
+END
+  chmod +x /etc/init.d/docker
   : >"$dir/began"
 fi
 # Mount the checkout read-only at a fixed path, because the mounts below may hide its real path.

@@ -54,7 +54,7 @@ var stages = []stage{
 	{name: "race-short", minutes: 5, kind: always, script: "make race-short"},
 	{name: "api", minutes: 3, kind: always, deps: "test", tests: compatTests("^TestReleased")},
 
-	{name: "lab", minutes: 30, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests + "|" + recreateTests + "|" + loopTests}},
+	{name: "lab", minutes: 35, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests + "|" + recreateTests + "|" + loopTests}},
 	{name: "loop", minutes: 25, tests: selection{packages: in("./e2e/lab"), run: loopTests}},
 	{name: "ledgers", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: ledgerTests}},
 	{name: "recreate", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: recreateTests}},
