@@ -213,7 +213,7 @@ var Nodes = Group{
 		{"NeverHeard", "the host has never reported", "check that mesh-host is running on the node and can reach the broker"},
 		{"Cloned", "two machines report as this node, for example after a disk was cloned; neither receives pushes",
 			"mesh node invite NODE --rejoin, then run the printed command on the machine to keep; this disconnects the other"},
-		{"ClockSkew", "the node's clock is off by more than 30 seconds; this alone does not make it behind",
+		{"ClockSkew", "the node's clock is over 30 seconds fast, or steadily that slow for a minute; this alone does not make it behind",
 			"set the machine's clock, such as with `timedatectl set-ntp true`"},
 		{"Suspended", "an operator suspended pushes to the node", "mesh node resume NODE"},
 		{"Cordoned", "an operator blocked new assignments to the node; this alone does not make it behind", "mesh node uncordon NODE"},

@@ -32,10 +32,11 @@ const (
 )
 
 // maxSkew is the tolerated difference between a node's clock and the controller's.
-//
-// Skew is measured by comparing a report's timestamp with its arrival time, so it includes the delivery
-// delay. That delay matters only for reports that were queued while the controller was down.
 const maxSkew = 30 * time.Second
+
+// minSkewDuration is how long a clock must seem behind by the same amount. Skew is measured by comparing a report's timestamp with its
+// arrival time, so a delayed report looks like a slow clock. A delay varies between reports, and a clock's offset does not.
+const minSkewDuration = time.Minute
 
 // describeClockSkew describes the node's clock offset at its last report, or returns "" if it is within
 // maxSkew.
@@ -44,7 +45,7 @@ func (f nodeStatus) describeClockSkew() string {
 	switch {
 	case off > maxSkew:
 		return fmt.Sprintf("its clock is %s ahead of the mesh's", off)
-	case off < -maxSkew:
+	case off < -maxSkew && f.received.Sub(timeOrZero(f.ClockOffsetSince)) >= minSkewDuration:
 		return fmt.Sprintf("its clock is %s behind the mesh's", -off)
 	}
 	return ""

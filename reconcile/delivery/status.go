@@ -55,13 +55,14 @@ type statusRow struct {
 	PushedSections schema.Declaration // the last pushed declaration without its modules, resources and host.config
 	PushedEpoch    int64              // epoch of the generation last pushed
 
-	Report       *schema.Report
-	ReceivedAt   *time.Time
-	AppliedAt    *time.Time
-	Running      map[string]string // modules in the last applied declaration
-	Changed      []string          // IDs of the resources that differ between the last applied and last pushed generations
-	Unchanged    []string          // see [Unchanged]; set only if Changed may include changes that the node has applied
-	Reconfigured []string          // see [ObservedNode.Reconfigured]; it may have too many until [addPendingChanges]
+	Report           *schema.Report
+	ReceivedAt       *time.Time
+	AppliedAt        *time.Time
+	ClockOffsetSince *time.Time        // since when the reports' timestamps have had the same offset from their arrival
+	Running          map[string]string // modules in the last applied declaration
+	Changed          []string          // IDs of the resources that differ between the last applied and last pushed generations
+	Unchanged        []string          // see [Unchanged]; set only if Changed may include changes that the node has applied
+	Reconfigured     []string          // see [ObservedNode.Reconfigured]; it may have too many until [addPendingChanges]
 
 	SuspendedBy     string // empty if not suspended
 	SuspendedAt     *time.Time
@@ -104,7 +105,7 @@ SELECT n.name, n.address, n.public_address, n.remote, n.labels, n.capabilities, 
   coalesce(t.modules, '{}') AS pushed_modules, coalesce(t.epoch, 0) AS pushed_epoch,
   coalesce((t.body - '{modules,resources}'::text[]) #- '{host,config}', '{}') AS pushed_sections,
   coalesce(jsonb_set(r.body, '{inventory}', nullif(r.body->'inventory', 'null') - $5::text[]), r.body) AS report,
-  r.received_at, r.applied_at,
+  r.received_at, r.applied_at, r.clock_offset_since,
   nullif(coalesce(CASE WHEN ran.hash = t.hash THEN t.modules ELSE ran.body->'modules' END, '{}'), t.modules) AS running,
   CASE WHEN t.hash IS DISTINCT FROM ran.hash THEN ARRAY(
     SELECT coalesce(sent->>'id', running->>'id') FROM jsonb_array_elements(t.body->'resources') sent

@@ -39,16 +39,19 @@ func Report(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.
 	if err != nil {
 		return err
 	}
+	const isSteady = `excluded.clock_offset - r.clock_offset BETWEEN interval '-2 seconds' AND interval '2 seconds'`
 	stored, err := tx.Exec(ctx, `
-INSERT INTO mesh.reports AS r (node, epoch, sequence, seen, applied, applied_hash, outcome, cause, body, applied_at)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, CASE WHEN $5::bigint > 0 THEN mesh.mesh_now() END)
+INSERT INTO mesh.reports AS r (node, epoch, sequence, seen, applied, applied_hash, outcome, cause, body, applied_at, clock_offset, clock_offset_since)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, CASE WHEN $5::bigint > 0 THEN mesh.mesh_now() END, $11::timestamptz - mesh.mesh_now(), mesh.mesh_now())
 ON CONFLICT (node) DO UPDATE SET epoch = excluded.epoch, sequence = excluded.sequence, seen = excluded.seen,
   applied = excluded.applied, applied_hash = excluded.applied_hash, outcome = excluded.outcome,
   cause = excluded.cause, body = excluded.body, received_at = excluded.received_at,
-  applied_at = CASE WHEN (r.epoch, r.applied) = (excluded.epoch, excluded.applied) THEN r.applied_at ELSE excluded.applied_at END
+  applied_at = CASE WHEN (r.epoch, r.applied) = (excluded.epoch, excluded.applied) THEN r.applied_at ELSE excluded.applied_at END,
+  clock_offset = CASE WHEN `+isSteady+` THEN r.clock_offset ELSE excluded.clock_offset END,
+  clock_offset_since = CASE WHEN `+isSteady+` THEN r.clock_offset_since ELSE excluded.clock_offset_since END
 WHERE $10 OR (r.epoch, r.sequence) < (excluded.epoch, excluded.sequence)`,
 		report.Node, report.Epoch, report.Sequence, report.Seen, report.Applied, report.AppliedHash,
-		report.Outcome, report.Cause, report, fresh)
+		report.Outcome, report.Cause, report, fresh, report.Agent.Clock)
 	if err != nil {
 		return fmt.Errorf("store report of node %s: %w", report.Node, err)
 	}
