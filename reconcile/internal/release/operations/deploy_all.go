@@ -35,6 +35,8 @@ type hold struct {
 	Remedy  string `json:"remedy,omitempty"`
 	// Deliberate is set for a pin, suspension or rollback.
 	Deliberate bool `json:"deliberate,omitempty"`
+	// RolledBack is set if the version's release has failed, and was undone.
+	RolledBack bool `json:"rolledBack,omitempty"`
 }
 
 func (s *service) deployAllMethod() extension.Method {

@@ -54,7 +54,7 @@ func (o *commitOrder) takeTurn(ctx context.Context, r commitRun) error {
 		var earlier []*deployAll
 		for _, op := range others {
 			other := op.task.(*deployAll)
-			isNewer := other.Order.Began && follows(other, r.deployAll)
+			isNewer := other.Order.Began && follows(other, r.deployAll) && !wasTakenBack(other, r.deployAll)
 			switch {
 			case !op.Done() && (other.Order.HasTurn || isNewer):
 				return r.wait("waiting for " + op.Name())
@@ -104,6 +104,19 @@ func follows(a, b *deployAll) bool {
 		return true
 	}
 	return a.Contents.Position > b.Contents.Position
+}
+
+// wasTakenBack reports whether everything that newer's commit changes in older's has been rolled back. A change of mesh.json never is.
+func wasTakenBack(newer, older *deployAll) bool {
+	now := newer.Contents.Fingerprints
+	before := older.Contents.Fingerprints
+	if !newer.Order.Concluded || newer.Contents.FileDigest != older.Contents.FileDigest || maps.Equal(now, before) {
+		return false
+	}
+	remains := func(module string) bool {
+		return now[module] != before[module] && !newer.Pusher.Unserved[module].RolledBack
+	}
+	return !slices.ContainsFunc(slices.AppendSeq(slices.Collect(maps.Keys(now)), maps.Keys(before)), remains)
 }
 
 // compareWith takes over the work of interrupted deploys, and finds what the commit changes. earlier starts with the last deploy.

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/parent"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
@@ -215,7 +216,7 @@ func (p *commitPush) noteHolds(ctx context.Context, r commitRun, plan api.PlanOu
 	}
 	for _, n := range plan.Nodes {
 		for _, b := range n.Blocked {
-			set(&p.Unserved, b.Module, hold{Message: b.Message, Remedy: b.Remedy})
+			set(&p.Unserved, b.Module, hold{Message: b.Message, Remedy: b.Remedy, RolledBack: b.Reason == delivery.RolledBack})
 		}
 	}
 	for module, h := range r.Builder.Held {

@@ -3,6 +3,7 @@ package operations
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"path"
@@ -34,6 +35,7 @@ type commitReader struct {
 	MeshFile     *builds.MeshFile       `json:"meshFile,omitempty"`     // nil unless the repository has the watched one
 	Newer        []string               `json:"newer,omitempty"`        // the commits that followed it when it was read
 	Fingerprints map[string]fingerprint `json:"fingerprints,omitempty"` // by [sourceName]
+	FileDigest   string                 `json:"fileDigest,omitempty"`   // of MeshFile with its encrypted files
 }
 
 // fingerprint has digests of a module's source, and of its entries in mesh.json.
@@ -208,6 +210,12 @@ func (c *commitReader) fingerprint() error {
 		if texts, err = readEntries(c.MeshFile); err != nil {
 			return err
 		}
+		var document any // PostgreSQL has reformatted the head's
+		if err := json.Unmarshal(c.MeshFile.Document, &document); err != nil {
+			return fmt.Errorf("decode mesh.json: %w", err)
+		}
+		content, _ := json.Marshal([]any{document, c.MeshFile.Encrypted}) // it was read from JSON
+		c.FileDigest = api.Short(schema.Digest(content))
 	}
 	for name, text := range texts {
 		set(&c.Fingerprints, name, fingerprint{Entries: api.Short(schema.Digest([]byte(text)))})

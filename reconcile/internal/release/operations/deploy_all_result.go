@@ -50,7 +50,10 @@ func (p *commitPush) await(ctx context.Context, r commitRun) error {
 		if release.State != api.ReleaseSucceeded {
 			r.Order.markChanged(module)
 			line, _, _ := strings.Cut(release.Name()+": "+release.State+": "+release.Message, "\n")
-			set(&p.Unserved, module, hold{Message: strings.TrimSuffix(line, ": "), Remedy: "mesh status " + module + " shows what runs now"})
+			set(&p.Unserved, module, hold{
+				Message: strings.TrimSuffix(line, ": "), Remedy: "mesh status " + module + " shows what runs now",
+				RolledBack: release.State == api.ReleaseRolledBack,
+			})
 		}
 	}
 	if err := p.verifyUnreleased(ctx, r, releases); err != nil {
