@@ -21,17 +21,18 @@ type Fault struct {
 	Output string `json:"output,omitempty"`
 }
 
-// The values of [Fault.Reason]. Hosts report the first four.
+// The values of [Fault.Reason]. Hosts report the first six.
 const (
-	FaultOutOfMemory  = "OutOfMemory" // the container engine reports that the kernel killed it
-	FaultExited       = "Exited"
-	FaultCheckFailed  = "CheckFailed"
-	FaultServerErrors = "ServerErrors" // too many of its requests fail
-	FaultDiskFull     = "DiskFull"
-	FaultJobFailed    = "JobFailed"
-	FaultNodeLost     = "NodeLost"
-	FaultNoNode       = "NoNode"
-	FaultOther        = "Other"
+	FaultOutOfMemory    = "OutOfMemory" // the container engine reports that the kernel killed it
+	FaultExited         = "Exited"
+	FaultCheckFailed    = "CheckFailed"
+	FaultServerErrors   = "ServerErrors" // too many of its requests fail
+	FaultDiskFull       = "DiskFull"
+	FaultDownloadFailed = "DownloadFailed" // of an image or archive
+	FaultJobFailed      = "JobFailed"
+	FaultNodeLost       = "NodeLost"
+	FaultNoNode         = "NoNode"
+	FaultOther          = "Other"
 )
 
 // Faults returns the report's section on faults, keyed by resource ID.

@@ -28,6 +28,7 @@ type gitMesh struct {
 	declarations   map[string]schema.Declaration
 
 	failing atomic.Pointer[func(schema.Declaration) bool] // selects the declarations that the hosts fail to apply
+	fault   atomic.Pointer[schema.Fault]                  // the cause that they report for shop; may be nil
 }
 
 func newGitMesh(t *testing.T) *gitMesh {
@@ -58,6 +59,9 @@ func (m *gitMesh) startHost(name string, capabilities []string) {
 				r.Seen = d.Generation
 				r.Outcome = "failed"
 				r.Cause = "a container exited with code 1"
+				if fault := m.fault.Load(); fault != nil {
+					reconciletest.Failed(r, r.Outcome, "shop/run", fault.Reason, *fault)
+				}
 				return
 			}
 			reconciletest.Applied(r, d)

@@ -50,6 +50,8 @@ type JobStatus struct {
 	State    string `json:"state"` // a state of api.JobRun
 	ExitCode *int   `json:"exitCode,omitempty"`
 	Message  string `json:"message,omitempty"`
+	// DownloadFailed is set if the run has not started, because its image could not be pulled.
+	DownloadFailed bool `json:"downloadFailed,omitempty"`
 	// Started and Ended are the container's times, by the node's clock.
 	Started time.Time `json:"started,omitzero"`
 	Ended   time.Time `json:"ended,omitzero"`

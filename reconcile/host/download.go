@@ -72,7 +72,7 @@ func (u *moduleUpdate) runDownload(ctx context.Context, w DesiredResource, downl
 		defer release()
 	}
 	defer u.turn.Note("the download for " + w.ID)()
-	return download(ctx)
+	return downloadError(download(ctx))
 }
 
 // whileArtifactIsWanted returns a context that ends when a newer part of the module no longer has w's image or archive. A stalled

@@ -39,6 +39,7 @@ type fakeEngine struct {
 	containers map[string]*container.InspectResponse // by ID
 	created    int
 	images     map[string]bool
+	diskFull   bool     // pulls fail
 	calls      []string // the pattern and the module of each request
 }
 
@@ -151,7 +152,7 @@ func (e *fakeEngine) inspectImage(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, "{}")
 }
 
-func (e *fakeEngine) pull(_ http.ResponseWriter, r *http.Request) {
+func (e *fakeEngine) pull(w http.ResponseWriter, r *http.Request) {
 	image := r.FormValue("fromImage") + "@" + r.FormValue("tag")
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -160,8 +161,20 @@ func (e *fakeEngine) pull(_ http.ResponseWriter, r *http.Request) {
 		e.unlocked(func() { e.block(r) })
 		return
 	}
+	if e.diskFull {
+		fmt.Fprint(w, `{"errorDetail": {"message": "no space left on device"}, "error": "no space left on device"}`)
+		return
+	}
 	e.delay()
 	e.images[image] = true
+}
+
+// setDiskFull also removes all images, as pruning would.
+func (e *fakeEngine) setDiskFull(full bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.diskFull = full
+	clear(e.images)
 }
 
 func (e *fakeEngine) list(w http.ResponseWriter, r *http.Request) {

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"syscall"
@@ -27,6 +28,14 @@ func faultOf(err error) schema.Fault {
 	}
 	fault.Output = outputOf(err)
 	return fault
+}
+
+// downloadError marks the error of a download, which may be nil, so that the version is not held back.
+func downloadError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return faultError{err, schema.Fault{Reason: cmp.Or(faultOf(err).Reason, schema.FaultDownloadFailed)}}
 }
 
 // exitFault describes the process's last exit.

@@ -83,7 +83,7 @@ func (j *jobRun) pullImageIfMissing(ctx context.Context, job DesiredResource) er
 	if !missing {
 		return nil
 	}
-	return j.prefetcher.pullNow(ctx, reference)
+	return downloadError(j.prefetcher.pullNow(ctx, reference))
 }
 
 // configureRegistry covers runs that precede the node's first declaration.

@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // Fault injection points of a job's run.
@@ -95,7 +96,8 @@ func (j *jobRun) execute(ctx context.Context) command.JobStatus {
 		err = j.start(ctx)
 	}
 	if err != nil {
-		return command.JobStatus{State: api.JobFailed, Message: "not started: " + err.Error()}
+		downloadFailed := faultOf(err).Reason == schema.FaultDownloadFailed
+		return command.JobStatus{State: api.JobFailed, Message: "not started: " + err.Error(), DownloadFailed: downloadFailed}
 	}
 	return j.await(ctx)
 }

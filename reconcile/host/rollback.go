@@ -83,6 +83,7 @@ func withModuleRolledBack(declaredResources []schema.Resource, module string, la
 // An update that failed early, for example while pulling an image, is retried in the next turn. An
 // update that had begun to change a container or service is retried only when its attemptID changes.
 func (u *moduleUpdate) rollBack(ctx context.Context, reason rollbackReason) {
+	u.touched = u.touched && reason.Fault.Reason != schema.FaultDownloadFailed // a pruned image is pulled again after the first change
 	if u.touched {
 		u.log.Warn("rolling back", "module", u.module, "resource", reason.Resource)
 		reason.Attempt = attemptID(u.declaration, u.module)

@@ -198,7 +198,7 @@ func (a assessment) replicaFails(replica api.Replica) bool {
 		if d.State != api.NodeModuleFailing {
 			state = d.Outcome
 		}
-		if replica.Fault.Reason == schema.FaultOther { // nothing may have started, so there may be no log
+		if reason := replica.Fault.Reason; reason == schema.FaultOther || reason == schema.FaultDownloadFailed { // there may be no log
 			next = "mesh why " + a.Module + " " + replica.Node
 		}
 	}

@@ -59,9 +59,10 @@ func RecordStatus(ctx context.Context, c *extension.Context, tx pgx.Tx, node str
 	}
 	// The earlier log is kept if the container has disappeared.
 	updated, err := tx.Exec(ctx, `
-UPDATE mesh.job_runs SET confirmed = true, exit_code = $2, started_at = coalesce($3, started_at), ended_at = $4,
+UPDATE mesh.job_runs SET confirmed = true, exit_code = $2, started_at = coalesce($3, started_at), ended_at = $4, download_failed = $7,
   log = coalesce(nullif($5, ''), log), log_dropped = CASE WHEN $5 = '' THEN log_dropped ELSE $6 END
-WHERE id = $1 AND NOT confirmed`, run.ID, s.ExitCode, nullIfZero(s.Started), nullIfZero(s.Ended), store.SanitizeText(s.Log), s.Dropped)
+WHERE id = $1 AND NOT confirmed`,
+		run.ID, s.ExitCode, nullIfZero(s.Started), nullIfZero(s.Ended), store.SanitizeText(s.Log), s.Dropped, s.DownloadFailed)
 	if err != nil {
 		return fmt.Errorf("store the result of job run %s: %w", run.ID, err)
 	}

@@ -41,6 +41,12 @@ func Get(ctx context.Context, q extension.Queryer, id string) (api.JobRun, error
 	return run, nil
 }
 
+// DownloadFailed reports whether one of the runs has not started, because its node could not pull the image.
+func DownloadFailed(ctx context.Context, q extension.Queryer, ids []string) (bool, error) {
+	return store.Value[bool](ctx, q, "check job runs for a failed download",
+		`SELECT EXISTS (SELECT FROM mesh.job_runs WHERE id = ANY($1) AND download_failed)`, ids)
+}
+
 // lockJob serialises the transactions that change the runs of a job, given as <module>/<job>.
 func lockJob(ctx context.Context, tx pgx.Tx, job string) error {
 	return store.Exec(ctx, tx, "lock job "+job, `SELECT pg_advisory_xact_lock(hashtextextended('mesh.job/' || $1, 0))`, job)

@@ -28,17 +28,37 @@ func (r *runner) fail(ctx context.Context, cause string) error {
 		}
 		return nil
 	}
-	blamesNode := func(s step) bool { // a job that may still be running must not be repeated unasked
-		wasRefused := s.State == api.StepFailed && s.refused != ""
-		return !s.JobStarted && (wasRefused || s.Fault.Reason == schema.FaultNodeLost || s.Fault.Reason == schema.FaultDiskFull)
+	excused, err := r.blamesNode(ctx)
+	if err != nil {
+		return err
 	}
-	if !slices.ContainsFunc(r.Plan, blamesNode) {
+	if !excused {
 		if err := r.reject(ctx); err != nil {
 			return err
 		}
 	}
 	r.planRestores()
 	return nil
+}
+
+// blamesNode reports whether the release has failed for a cause other than its version.
+func (r *runner) blamesNode(ctx context.Context) (bool, error) {
+	nodeFaults := []string{schema.FaultNodeLost, schema.FaultDiskFull, schema.FaultDownloadFailed}
+	var failedRuns []string
+	for _, s := range r.Plan {
+		failed := s.State == api.StepFailed
+		switch {
+		case s.JobStarted: // a job that may still be running must not be repeated unasked
+		case failed && s.refused != "", slices.Contains(nodeFaults, s.Fault.Reason):
+			return true, nil
+		case failed && s.Run != "":
+			failedRuns = append(failedRuns, s.Run)
+		}
+	}
+	if len(failedRuns) == 0 {
+		return false, nil
+	}
+	return jobs.DownloadFailed(ctx, r.tx, failedRuns)
 }
 
 func (r *release) planRestores() {
