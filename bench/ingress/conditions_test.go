@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/network/ingress/access"
 	"github.com/mesh-control/mesh/internal/network/ingress/control"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const emailHeader = "X-Auth-Request-Email"
@@ -25,8 +26,7 @@ func (s site) withCondition(c access.Condition) *site {
 	return &s
 }
 
-// BenchmarkIngressAddressList compares with an open route of the last release without lists. [BenchmarkIngressCounting] compares an
-// open route with the same release.
+// BenchmarkIngressAddressList compares with an open route of the last release without lists.
 func BenchmarkIngressAddressList(b *testing.B) {
 	const target = 0.9
 	ranges := []string{"127.0.0.0/8"}
@@ -35,7 +35,7 @@ func BenchmarkIngressAddressList(b *testing.B) {
 	}
 	open := newSite(b, 1000)
 	limited := open.withCondition(access.Condition{ID: "from-bench", From: ranges})
-	compareWithRelease(b, limited.startMesh(b, "mesh", nil), open, target)
+	requireShare(b, "HTTP1-GET", open, limited.startMesh(b, "mesh", nil), open.startRelease(b, testenv.Version5, nil), target)
 }
 
 // BenchmarkIngressForwardAuth has every proxy ask the same sign-in server, and pass one header on.
@@ -73,6 +73,7 @@ func BenchmarkIngressForwardAuth(b *testing.B) {
 // signInBackend returns the sign-in module's backend, given a copy of the application's.
 func (s *site) signInBackend(b control.Backend) control.Backend {
 	b.ID = "login/server"
+	b.Container = "login"
 	b.Routes = []control.Route{{Host: "login.example.test", Port: s.signIn.Port}}
 	return b
 }

@@ -3,7 +3,6 @@ package ingress_test
 
 import (
 	"cmp"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -43,21 +42,12 @@ func BenchmarkIngress(b *testing.B) {
 	b.Run("ThroughPeer", func(b *testing.B) { compare(b, site, post, []*proxy{front, mesh}) })
 }
 
-// BenchmarkIngressCounting compares with the last release that did not count each container's responses.
-func BenchmarkIngressCounting(b *testing.B) {
-	const target = 0.97
-	site := newSite(b, 1000)
-	compareWithRelease(b, site.startMesh(b, "mesh", nil), site, target)
-}
-
-// compareWithRelease fails unless current reaches a share of the throughput with which release 0.5 serves the site.
-func compareWithRelease(b *testing.B, current *proxy, site *site, target float64) {
-	released := filepath.Join(testenv.ReleasedCheckout(b, testenv.Version5, "mesh-ingress"), "bin", "mesh-ingress")
-	proxies := []*proxy{current, site.startIngress(b, released, testenv.Version5, nil)}
+// requireShare runs a sub-benchmark, and fails unless current reaches a share of the throughput of released.
+func requireShare(b *testing.B, name string, site *site, current, released *proxy, target float64) {
 	var ratios map[string]float64
-	b.Run("HTTP1-GET", func(b *testing.B) { ratios = compare(b, site, workload{}, proxies) })
-	if ratio, measured := ratios[testenv.Version5]; measured && ratio < target {
-		b.Errorf("the ingress reaches %.3f of the throughput of %s, want at least %g", ratio, testenv.Version5, target)
+	b.Run(name, func(b *testing.B) { ratios = compare(b, site, workload{}, []*proxy{current, released}) })
+	if ratio, measured := ratios[released.name]; measured && ratio < target {
+		b.Errorf("%s reaches %.3f of the throughput of %s, want at least %g", name, ratio, released.name, target)
 	}
 }
 

@@ -64,12 +64,13 @@ func (w workload) run(b *testing.B, site *site, p *proxy) (perSecond float64, p9
 	return float64(len(all)) / roundTime.Seconds(), percentile(all, 99), (p.cost(b).Processor - before) / time.Duration(len(all))
 }
 
-func (w workload) request(transport *http.Transport, host string) error {
+// request sends one request to a host name, which a path may follow.
+func (w workload) request(transport *http.Transport, target string) error {
 	method := http.MethodGet
 	if w.body != "" {
 		method = http.MethodPost
 	}
-	request, err := http.NewRequest(method, "https://"+host, strings.NewReader(w.body))
+	request, err := http.NewRequest(method, "https://"+target, strings.NewReader(w.body))
 	if err != nil {
 		return err
 	}
@@ -80,7 +81,7 @@ func (w workload) request(transport *http.Transport, host string) error {
 	defer response.Body.Close()
 	n, err := io.Copy(io.Discard, response.Body)
 	if response.StatusCode != http.StatusOK || int(n) != len(payload) || w.http2 != (response.ProtoMajor == 2) {
-		return fmt.Errorf("%s: unexpected response: %s %s with %d bytes", host, response.Proto, response.Status, n)
+		return fmt.Errorf("%s: unexpected response: %s %s with %d bytes", target, response.Proto, response.Status, n)
 	}
 	return err
 }

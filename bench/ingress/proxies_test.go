@@ -105,10 +105,15 @@ func (s *site) startMesh(b *testing.B, name string, peer *proxy) *proxy {
 	return s.startIngress(b, testenv.Program(b, "../../cmd/mesh-ingress"), name, peer)
 }
 
+// startRelease is like startMesh, for the ingress of a release.
+func (s *site) startRelease(b *testing.B, commit string, peer *proxy) *proxy {
+	return s.startIngress(b, filepath.Join(testenv.ReleasedCheckout(b, commit, "mesh-ingress"), "bin", "mesh-ingress"), commit, peer)
+}
+
 func (s *site) startIngress(b *testing.B, program, name string, peer *proxy) *proxy {
 	client, address, table := control.Client{Dir: b.TempDir()}, testenv.FreeAddress(b), s.table
 	if peer != nil {
-		table.Peers = []control.Peer{{Node: peer.name, Address: peer.address}}
+		table.Peers = []control.Peer{{Node: "mesh", Address: peer.address}}
 	} else {
 		s.storeBackends(b, client)
 	}
@@ -124,6 +129,7 @@ func (s *site) storeBackends(b *testing.B, client control.Client) {
 	backends = slices.Repeat(backends, len(s.table.Routes))
 	for i, r := range s.table.Routes {
 		backends[i].ID, backends[i].Routes = r.Module+"/server", []control.Route{r.Route}
+		backends[i].Container = fmt.Sprintf("%064x", i)
 	}
 	if s.signIn != nil {
 		backends = append(backends, s.signInBackend(backends[0]))
