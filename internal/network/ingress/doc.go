@@ -81,7 +81,23 @@
 // is tried once more. If a reused connection breaks, these, OPTIONS, TRACE and requests with Idempotency-Key or
 // X-Idempotency-Key are resent to the same container.
 //
-// # Request counts
+// # Judging a container
+//
+// The ingress retains the counts by which the host judges a container, so they survive a restart of the host. They never affect
+// routing, and need no timer while no request waits. [control.Counts] defines them.
+//
+//   - The ingress that the client called classifies each request (meter.go), because only it sees the client and parses the
+//     response. The replica's node records the result (account.go). A peer posts it there in batches (reports.go), so the requests
+//     that an ingress of release 0.6 forwards are not counted.
+//   - A repeated request counts once in each container that it reaches, with the result of its first attempt there.
+//   - A retired backend's broken responses are no errors, because the host stops its container.
+//   - A container's history (history.go) outlasts its routes by an hour. A route's waits and paths (profile.go) outlast its last
+//     container by a day. At most 256 unused ones of each are retained.
+//   - A request is slow after the longest of two seconds, ten times the route's p90, and three times the longest successful wait for
+//     its path. In its first minute, a container sets these only for a route or path that it was the first to answer.
+//   - A route retains 256 paths (paths.go), in about 16 KiB and the text of the popular ones. Their counts and waits halve each day.
+//
+// # Request counts for charts
 //
 // Once a minute, and when it stops, the ingress writes each module's request counts to a file for the host's reports
 // (traffic.go). A process that is killed loses the counts of its last minute.
