@@ -8,9 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -54,8 +52,9 @@ type site struct {
 	slowStop   bool   // it ignores the stop signal
 	provides   string // a provider has a host port instead of a route
 	requires   string
-	soak       int    // seconds; the lab's default is none
-	script     string // the shell commands behind /cgi-bin/page
+	soak       int // seconds; the lab's default is none
+	// edit changes the server's resource in the manifest.
+	edit func(server object)
 }
 
 type object = map[string]any
@@ -95,6 +94,9 @@ func (m site) manifest() object {
 			resource["mounts"] = []object{{"volume": "data", "target": "/www/data"}}
 		}
 	}
+	if m.edit != nil {
+		m.edit(server)
+	}
 	return manifest
 }
 
@@ -102,13 +104,7 @@ func (s sites) writeSite(m site) {
 	manifest, err := json.Marshal(m.manifest())
 	s.must(err)
 	s.write(m.name+"/module.json", string(manifest))
-	dockerfile := "FROM " + cmp.Or(m.from, "busybox:1.35") + "\nCOPY index.html /www/\n"
-	if m.script != "" {
-		dockerfile += "COPY page /www/cgi-bin/\n"
-		s.write(m.name+"/page", "#!/bin/sh\n"+m.script+"\n")
-		s.must(os.Chmod(filepath.Join(s.work, m.name, "page"), 0o755))
-	}
-	s.write(m.name+"/Dockerfile", dockerfile)
+	s.write(m.name+"/Dockerfile", "FROM "+cmp.Or(m.from, "busybox:1.35")+"\nCOPY index.html /www/\n")
 	s.write(m.name+"/index.html", m.page)
 }
 
@@ -173,6 +169,12 @@ func (f fleet) meshExitCode(args ...string) int {
 	f.Helper()
 	out, err := f.tryRun(f.operator, "mesh", args...)
 	f.Log(out, err)
+	return f.exitCode(err)
+}
+
+// exitCode returns the exit code in the result of a command.
+func (f fleet) exitCode(err error) int {
+	f.Helper()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return exit.ExitCode()
 	}

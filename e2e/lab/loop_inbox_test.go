@@ -25,18 +25,22 @@ func eventsOf(module string) string { return "module/" + module }
 
 func deployStatusesOf(module, commit string) string { return "mesh/" + module + "/deploy " + commit }
 
-// newInbox listens on the lab's bridge.
-func newInbox(f fleet, repository string) *inbox {
+// serveOnBridge serves on the lab's bridge until the test ends, and returns the URL.
+func (f fleet) serveOnBridge(handler http.Handler) string {
 	route, err := net.Dial("udp", f.m1.Address+":9") // sends nothing
 	f.must(err)
 	defer route.Close()
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: route.LocalAddr().(*net.UDPAddr).IP})
 	f.must(err)
-	in := &inbox{posts: map[string][]string{}}
-	server := &http.Server{Handler: in}
+	server := &http.Server{Handler: handler}
 	go server.Serve(listener)
 	f.Cleanup(func() { server.Close() })
-	url := "http://" + listener.Addr().String()
+	return "http://" + listener.Addr().String()
+}
+
+func newInbox(f fleet, repository string) *inbox {
+	in := &inbox{posts: map[string][]string{}}
+	url := f.serveOnBridge(in)
 	for _, webhook := range []api.WebhookAddIn{
 		{URL: url + "/alerts", Format: api.WebhookNtfy},
 		{URL: url + "/events", Types: []string{"release.*"}},

@@ -1,0 +1,84 @@
+package lab
+
+import (
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/mesh-control/mesh/internal/test/golden"
+	"github.com/mesh-control/mesh/internal/test/testenv"
+)
+
+// The versions of a module that is released once.
+const (
+	firstVersion = "first"
+	nextVersion  = "next"
+)
+
+// defaultSoak is the product's default, in seconds. The lab's is none.
+const defaultSoak = 10
+
+// writeFaultyImage adds the module whose image has the program testdata/faulty.
+func (s sites) writeFaultyImage() {
+	s.write("faulty/module.json", `{"name": "faulty", "artifacts": {"image": {"kind": "image", "dockerfile": "Dockerfile"}}}`)
+	s.write("faulty/Dockerfile", "FROM busybox:1.35\nCOPY faulty /\n")
+	s.write("faulty/faulty", golden.Read(s, testenv.Program(s, "testdata/faulty")))
+}
+
+// faultySite returns a module that runs testdata/faulty on every node. env has the program's settings.
+func (s sites) faultySite(name, version string, env object) site {
+	env["VERSION"] = version
+	env["NODE"] = "${node.name}"
+	return site{
+		name: name, page: version, nodes: s.nodes, from: "registry.mesh/modules/faulty/image",
+		edit: func(server object) {
+			server["command"] = []string{"/faulty"}
+			server["env"] = env
+			server["health"].(object)["path"] = "/up"
+		},
+	}
+}
+
+// fakeDatabase is a dependency that all replicas and versions of one module share.
+type fakeDatabase struct {
+	url       string
+	isDown    atomic.Bool
+	isRenamed atomic.Bool // a job has renamed a column that the first version writes
+	// isOverloaded makes nine of the first version's ten queries fail.
+	isOverloaded atomic.Bool
+	queries      atomic.Int64
+}
+
+func (s sites) newFakeDatabase() *fakeDatabase {
+	d := &fakeDatabase{}
+	d.url = s.serveOnBridge(d)
+	return d
+}
+
+func (d *fakeDatabase) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	isFirst := r.FormValue("version") == firstVersion
+	isWrite := r.FormValue("method") == http.MethodPost
+	switch {
+	case r.URL.Path == "/rename":
+		d.isRenamed.Store(true)
+	case d.isDown.Load(),
+		isFirst && isWrite && d.isRenamed.Load(),
+		isFirst && d.isOverloaded.Load() && d.queries.Add(1)%10 != 0:
+		w.WriteHeader(http.StatusInternalServerError)
+	}
+}
+
+// awaitExit returns the exit code and the last line of a command, and logs its output.
+func (f fleet) awaitExit(b *backgroundCommand) (code int, lastLine string) {
+	f.Helper()
+	select {
+	case err := <-b.done:
+		code = f.exitCode(err)
+	case <-time.After(waitTimeout):
+		f.Fatal("timed out waiting for the command to exit")
+	}
+	output := strings.TrimSpace(b.out.String())
+	f.Log(output)
+	return code, output[strings.LastIndex(output, "\n")+1:]
+}
