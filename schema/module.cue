@@ -40,8 +40,8 @@ package schema
 	// `"required"` saves all of it before each new build, at any size, or stops the release. Default: before each new build,
 	// with only the databases of a large volume.
 	"restore-points"?: #RestorePoints
-	// Seconds for which a release's first replica must serve and stay ready before the others follow. `0` also ignores failed
-	// requests. Default: the controller's setting `soak`, which is 10 seconds.
+	// Seconds for which a release's first replica must serve and stay ready before the others follow. `0` also skips the
+	// comparison with the old version. Default: the controller's setting `soak`, which is 10 seconds.
 	soak?: #Soak
 	// A Docker Compose project whose services are added to `artifacts` and `resources` at every commit.
 	compose?: #Compose

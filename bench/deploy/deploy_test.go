@@ -38,7 +38,7 @@ func (t timings) medianSeconds(phase string) float64 {
 
 // benchmarkEditedPage alternates between the meshes, so that other load on the machine affects both alike. The targets
 // are ratios, by phase.
-func benchmarkEditedPage(b *testing.B, baseline, current *mesh, targets map[string]float64) {
+func benchmarkEditedPage(b *testing.B, baseline, current *mesh, targets map[string]float64) map[*mesh]timings {
 	const site, rounds = "page", 11
 	measured := map[*mesh]timings{baseline: {}, current: {}}
 	for m := range measured {
@@ -59,6 +59,19 @@ func benchmarkEditedPage(b *testing.B, baseline, current *mesh, targets map[stri
 	b.Logf("%s: %s\n%s: %s", baseline.version, measured[baseline], current.version, measured[current])
 	for phase, target := range targets {
 		reportRatio(b, phase, baseline, measured[current].medianSeconds(phase)/measured[baseline].medianSeconds(phase), target)
+	}
+	return measured
+}
+
+// BenchmarkAskedRelease compares with the last release that did not ask a new version before the switch.
+func BenchmarkAskedRelease(b *testing.B) {
+	const target = 0.2 // seconds
+	baseline, current := installRelease(b, testenv.Version6), installCurrent(b)
+	measured := benchmarkEditedPage(b, baseline, current, nil)
+	delay := measured[current].medianSeconds(firstResponse) - measured[baseline].medianSeconds(firstResponse)
+	b.ReportMetric(1000*delay, "ms-later-than-"+baseline.version)
+	if delay > target {
+		b.Errorf("the first response is %.2f s later than with %s, want at most %.1f s", delay, baseline.version, target)
 	}
 }
 

@@ -25,6 +25,10 @@ async function detectType(path: string): Promise<string> {
 
 const app = express();
 
+app.get("/up", (_request, response) => {
+  response.sendStatus(200);
+});
+
 app.get("/", async (_request, response) => {
   const { rows } = await database.query<{ count: string }>("SELECT count(*) FROM uploads");
   response.type("text").send(`${greeting}uploads: ${rows[0].count}\n`);

@@ -95,8 +95,8 @@ type ReleaseIn struct {
 	// BackupSeconds requires that restore point at any size, and limits its time. By default, the release waits for a point that its
 	// plan lists, however long it takes.
 	BackupSeconds int `json:"backupSeconds,omitzero"`
-	// SoakSeconds is how long the first replica of a deploy must stay ready before the release continues. 0 also ignores failed
-	// requests. The default is "soak" in module.json, or else the controller's setting.
+	// SoakSeconds is how long the first replica of a deploy must stay ready before the release continues. 0 also skips the
+	// comparison with the old version. The default is "soak" in module.json, or else the controller's setting.
 	SoakSeconds *int `json:"soakSeconds,omitempty"`
 }
 

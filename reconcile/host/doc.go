@@ -15,10 +15,11 @@
 //	         place, or set the old container aside (rename it, and stop it unless it can keep
 //	         serving its routes) and start the new one (update.go, container.go, service.go)
 //	check    wait for each container and service to stay up and pass its health check, if any (health_wait.go)
+//	ask      request the same pages from the new and the old containers, if the declaration has a trial (comparison.go)
 //	route    switch the ingress to the module's new containers (traffic.go)
 //	commit   record the new version as working, or roll the whole module back to its previous one (rollback.go)
 //	upgrade  exit if the module specifies a different host binary (handover.go, package succession)
-//	report   publish the module's statuses, its outcome, and whether more of its requests fail ([Host.Report], error_rates.go)
+//	report   publish the module's statuses, its outcome, and the counts of its requests ([Host.Report], requests.go)
 //
 // A generation is applied when every module has applied its part (converge.go). [Host.Converge] gives each runner one turn, and
 // [Host.Run] another whenever its module changes. The host also runs one-off commands from the controller, such as restarting a
@@ -99,6 +100,17 @@
 //   - Routes are part of the definition hash. A wrong port then fails a health check instead of breaking a working
 //     container's route.
 //
+// # Trials
+//
+// docs/reference/nodes.md has the rules by which a new version is compared with the old one; trial.go has the phases.
+//
+//   - The soak follows the commit, and runs beside the module's runner (soak.go). A newer version thus replaces the one that serves,
+//     and a long soak blocks neither repairs nor commands.
+//   - Only the old containers that still run are kept for it. A stopped one would have stale copies of the module's kept files.
+//   - A write cannot be repeated, so the visitors' requests test the old version: the host switches back, and returns if that is no
+//     better (soak_back.go). The last working version is always the one that serves.
+//   - The ingress has the counts, and the state file the trial, so a restarted host continues it.
+//
 // # Copies
 //
 // Package reconcile/internal/release/copies defines them, and copies.go replaces them.
@@ -138,6 +150,7 @@
 //	release.go, rollback.go   a module's last working version, and rolling back to it
 //	container.go, service.go  replacing containers and services; see also runonce.go
 //	traffic.go, backends.go   switching and draining the containers behind the ingress
+//	trial.go, soak.go         comparing two versions; see also comparison.go, asking.go and package internal/ask
 //	monitor.go, repairs.go    following containers between updates, and reporting repairs
 //	definition.go             a container's env, files and volumes, for updates and jobs
 //	written_files.go          data outside mounts; see also kept_paths.go, undecided_*.go, written_points.go and package internal/layer

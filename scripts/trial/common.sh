@@ -7,7 +7,7 @@ step() { printf '\n== %s\n' "$*"; }
 show() { echo "\$ $*"; "$@"; }
 fail() { echo "run: $*" >&2; echo "hint: logs are in $dir/node/state" >&2; exit 1; }
 mesh() { bin/mesh --context "$dir/operator.json" --yes "$@"; }
-request() { curl -fsS --max-time 30 --noproxy '*' "$@"; }
+request() { curl -fsS --max-time 60 --noproxy '*' "$@"; }
 runs_in_containers() { [ -f "$dir/node/state/config.json" ] && [ ! -f "$dir/genesis/services" ]; }
 
 # This includes the user's own modules, so a partial failure (exit code 4) is not fatal.

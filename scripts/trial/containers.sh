@@ -70,24 +70,25 @@ update_application() {
 }
 
 release_bad_commit() {
-  local deploy status=0 failed=0
-  step "releasing a commit that passes its health check, but fails every upload"
-  echo 'ENV UPLOAD_DIR=/missing' >>"$work/uploads/Dockerfile"
-  commit "Store uploads in a directory that does not exist"
+  local deploy status=0 requests=0 failed=0
+  step "releasing a commit that passes its health check, but breaks the first page"
+  sed -i 's/count(\*) FROM uploads/count(*) FROM upload/' "$work/uploads/server.ts"
+  commit "Misspell a table's name"
   await_behind uploads
   show mesh deploy uploads &
   deploy=$!
   while kill -0 $deploy 2>/dev/null; do
-    request_app --data "$stamp" $app/files &>/dev/null || failed=$((failed + 1))
+    app_serves "$second_greeting" || failed=$((failed + 1))
+    requests=$((requests + 1))
     sleep 0.1
   done
   wait $deploy || status=$?
   [ $status -eq 4 ] || fail "the bad deploy exited with $status, instead of 4"
-  request_app --data "$stamp" $app/files >/dev/null || fail "uploads still fail after the rollback"
-  echo "Mesh took the commit back after $failed failed uploads, and the previous one serves again"
+  echo "Mesh took the commit back; failed requests of the visitor: $failed of $requests"
+  [ $failed -eq 0 ] || fail "a visitor has seen the bad commit"
   step "reverting that commit"
   examples_git revert --no-commit HEAD
-  commit "Store uploads in the volume again"
+  commit "Correct the table's name"
   await_behind uploads
   show mesh deploy uploads --soak 0
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // SoakHelp is the help of --soak.
-const SoakHelp = "how long the first replica must stay ready before the others follow; 0 also ignores failed requests (default: the module's, or 10s)"
+const SoakHelp = "how long the first replica must stay ready before the others follow; 0 also skips the comparison with the old version (default: the module's, or 10s)"
 
 // SoakSeconds returns the value of --soak for a request, rounded up, or nil if the flag was not passed.
 func SoakSeconds(cmd *cobra.Command, soak time.Duration) (*int, error) {

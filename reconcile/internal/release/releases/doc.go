@@ -52,8 +52,8 @@
 // # Proving a version
 //
 // A replica that was sent the version uses up its batch until it is ready now, and the release fails if it is failing (progress.go).
-// The first one also soaks (soak.go). Its host compares its failed requests with the previous version's, and errors.go decides what
-// that means. Nothing of this stops a rollback, restore or scale.
+// The first one also soaks (soak.go). Each host compares the version with the previous one, and rolls back by itself; errors.go asks for
+// that and reads the verdict. Nothing of this stops a rollback, restore or scale.
 //
 // A newer version ends a release that waits for a replica, and inherits the steps that would undo it (successor.go). The overruled
 // version thus keeps serving until it is replaced, but is never the one that a failure or a rollback returns to.

@@ -51,6 +51,9 @@ func (r *runner) noteVerdict(s *step, last *replicas.Node) {
 		r.addCaveat(s.Node, describe("it was not rolled back, because it may have converted its data"))
 	case status.Verdict == errorrate.Returned && !r.JobStarted.IsZero():
 		r.BothFail = describe("the new version still serves, because the previous one fails too since the release job")
+		if i := slices.IndexFunc(r.Plan, func(other step) bool { return other.Undo != "" }); i >= 0 {
+			r.BothFail += "; to restore the data: " + r.Plan[i].Undo
+		}
 	case status.Verdict != "":
 		r.addCaveat(s.Node, describe("it was not rolled back, because the previous version fails too"))
 	}

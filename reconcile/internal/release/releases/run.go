@@ -340,7 +340,7 @@ func (r *runner) finish(ctx context.Context) error {
 	if r.Failure != "" {
 		r.URLs = nil
 	}
-	if r.Failure != "" && r.Successor == 0 { // a successor has the same settings
+	if r.Failure != r.BothFail && r.Failure != "" && r.Successor == 0 { // otherwise the version, or a successor with its settings, stays
 		if err := r.undoRequest(ctx); err != nil {
 			return err
 		}
