@@ -69,7 +69,7 @@ func (d *fakeDatabase) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// awaitExit returns the exit code and the last line of a command, and logs its output.
+// awaitExit returns a command's exit code and its last line apart from hints, and logs its output.
 func (f fleet) awaitExit(b *backgroundCommand) (code int, lastLine string) {
 	f.Helper()
 	select {
@@ -80,5 +80,6 @@ func (f fleet) awaitExit(b *backgroundCommand) (code int, lastLine string) {
 	}
 	output := strings.TrimSpace(b.out.String())
 	f.Log(output)
+	output, _, _ = strings.Cut(output, "\nhint: ")
 	return code, output[strings.LastIndex(output, "\n")+1:]
 }

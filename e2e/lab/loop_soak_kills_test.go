@@ -16,18 +16,20 @@ const (
 	overlappingSoak = 25
 )
 
+var soakKills = []struct {
+	name string
+	kill func(s sites, soaking *lab.Machine)
+}{
+	{"host", sites.killAndRestartHost},
+	{"controller", func(s sites, _ *lab.Machine) { s.killController() }},
+	{"broker", func(s sites, _ *lab.Machine) { s.must(s.m1.Signal(s.Context(), "KILL", lab.Broker)) }},
+}
+
 func TestLongLoopEndsASoakDespiteAKill(t *testing.T) {
 	s := newSites(t, "kills")
 	s.writeFaultyImage()
 	s.install(s.faultySite("sound", firstVersion, object{}), s.faultySite("unsound", firstVersion, object{}))
-	for _, c := range []struct {
-		name string
-		kill func(s sites, soaking *lab.Machine)
-	}{
-		{"host", sites.killAndRestartHost},
-		{"controller", func(s sites, _ *lab.Machine) { s.killController() }},
-		{"broker", func(s sites, _ *lab.Machine) { s.must(s.m1.Signal(s.Context(), "KILL", lab.Broker)) }},
-	} {
+	for _, c := range soakKills {
 		t.Run(c.name, func(t *testing.T) { s.in(t).killDuringSoaks(c.name, c.kill) })
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 const (
 	// concurrentRows is how many releases two cores can run without distorting their timing.
-	concurrentRows = 8
+	concurrentRows = 4
 	// shortWindow is the health window of a version that will be rolled back, in seconds.
 	shortWindow = 12
 )
@@ -189,7 +189,8 @@ func (r *soakRun) deploy(s sites) {
 
 // check waits for the release, and compares its results with the row.
 func (r *soakRun) check(s sites) {
-	release := s.awaitHistory(r.module)[1]
+	history := s.awaitHistory(r.module)
+	release := history[len(history)-1]
 	r.checkRequests(s)
 	wantState := api.ReleaseSucceeded
 	wantVersion := nextVersion
