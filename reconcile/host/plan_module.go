@@ -70,7 +70,7 @@ func (mp *modulePlanner) planModule(
 	p := &modulePlan{declaration: d, module: module, listing: listing}
 	p.earlierRollback, p.restoring = rollbacks[module]
 	p.release = mp.releases.get(module)
-	if t := mp.node.trialOf(module); t.Attempt != "" && t.Attempt == attemptID(d, module) {
+	if t := mp.node.trialOf(module); t.Phase == trialEnded || (t.Phase != "" && t.Attempt == attemptID(d, module)) {
 		p.trial = t
 	}
 	p.nodeResources = mp.resolver.withRollbacks(d.Resources, rollbacks)
