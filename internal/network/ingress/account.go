@@ -23,12 +23,11 @@ type accountID struct {
 
 // slowLimit returns how long a request for a path may wait for its response header.
 func (a *account) slowLimit(path string) time.Duration {
-	return max(a.statistics.timeouts.slow, a.profile.toleratedWait(path, time.Now()))
+	return max(a.statistics.timeouts.slow, a.profile.toleratedWait(path))
 }
 
-func (a *account) record(o observation) {
-	now := time.Now()
-	change := a.tallyOf(o, now)
+func (a *account) record(o observation, now time.Time) {
+	change := a.tallyOf(o)
 	established := a.history.add(change, now)
 	if o.Outcome == outcomeFound {
 		a.profile.addAnswer(o, a.history.serial, established, now)
@@ -40,7 +39,7 @@ func (a *account) record(o observation) {
 }
 
 // tallyOf returns what an observation adds to the container's counts.
-func (a *account) tallyOf(o observation, now time.Time) (change tally) {
+func (a *account) tallyOf(o observation) (change tally) {
 	switch o.Outcome {
 	case outcomeSent:
 		change.Requests = 1
@@ -51,7 +50,7 @@ func (a *account) tallyOf(o observation, now time.Time) (change tally) {
 	case outcomeError:
 		change.Errors = 1
 	case outcomeNotFound:
-		if a.profile.wasServedByOther(o.Path, a.history.serial, now) {
+		if a.profile.wasServedByOther(o.Path, a.history.serial) {
 			change.Missing = 1
 		}
 	case outcomeNoResponse:

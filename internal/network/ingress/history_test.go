@@ -17,8 +17,8 @@ func trackContainer(s *statistics, container string) *account {
 }
 
 func recordRequest(a *account, o observation) {
-	a.record(observation{Outcome: outcomeSent})
-	a.record(o)
+	a.record(observation{Outcome: outcomeSent}, time.Now())
+	a.record(o, time.Now())
 }
 
 func TestHistoryOutlastsHoldRestartAndRemoval(t *testing.T) {
@@ -57,7 +57,7 @@ func TestSecondsEndWithTheCurrentOne(t *testing.T) {
 		a := trackContainer(s, "v1")
 		recordRequest(a, observation{Outcome: outcomeFound})
 		time.Sleep(2 * time.Second)
-		a.record(observation{Outcome: outcomeCut})
+		a.record(observation{Outcome: outcomeCut}, time.Now())
 		time.Sleep(time.Second)
 		expect(t, "seconds", fmt.Sprint(s.readHistory("v1").Seconds), fmt.Sprint([]control.Counts{{Requests: 1}, {}, {Errors: 1}, {}}))
 		expect(t, "recent", s.readLoads()["v1"].Recent, control.Counts{Requests: 1, Errors: 1})
@@ -95,9 +95,9 @@ func TestOutageNeedsAMinuteOfMostlyFailures(t *testing.T) {
 				recordRequest(trackContainer(s, "v1"), observation{Outcome: outcomeFound, Path: "/"})
 				a := trackContainer(s, "v2")
 				for i := range c.requests {
-					a.record(observation{Outcome: outcomeSent})
+					a.record(observation{Outcome: outcomeSent}, time.Now())
 					time.Sleep(c.interval)
-					a.record(observation{Outcome: c.outcomes[i%len(c.outcomes)], Path: "/"})
+					a.record(observation{Outcome: c.outcomes[i%len(c.outcomes)], Path: "/"}, time.Now())
 				}
 				expect(t, "failures in the outage", s.readLoads()["v2"].Outage.Failed(), c.want)
 			})

@@ -29,9 +29,9 @@ const (
 	maxCountedPath  = 256            // bytes of a path that tell it from others
 	maxFailingPages = 32             // per container
 	listedPages     = 10             // in each list of a [control.History]
-	maxReports      = 8192           // waiting for one peer
+	maxReported     = 8192           // observations that wait for one peer
 	maxReportBytes  = 16 << 20
-	reportDelay     = 50 * time.Millisecond // during which reports gather
+	reportDelay     = 100 * time.Millisecond // during which reports gather
 	reportTimeout   = 5 * time.Second
 
 	maxPassedThrough   = 1024 // connections to controllers

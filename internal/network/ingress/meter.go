@@ -44,7 +44,7 @@ func (m *meter) countSent() {
 	defer m.mu.Unlock()
 	if !m.sent {
 		m.sent = true
-		m.recorder.record(observation{Outcome: outcomeSent})
+		m.recorder.record(observation{Outcome: outcomeSent}, time.Now())
 	}
 }
 
@@ -65,7 +65,7 @@ func (m *meter) countSlow() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.result == 0 {
-		m.recorder.record(m.observe(outcomeSlow))
+		m.recorder.record(m.observe(outcomeSlow), time.Now())
 		m.slow = true
 	}
 }
@@ -81,10 +81,11 @@ func (m *meter) countResponse(response *http.Response, err error) {
 		return
 	}
 	m.exchange.countedBy = m.container
+	now := time.Now()
 	var wait time.Duration
 	if m.timer != nil {
 		m.timer.Stop()
-		wait = time.Since(m.uploaded)
+		wait = now.Sub(m.uploaded)
 	}
 	switch {
 	case err == nil:
@@ -101,7 +102,7 @@ func (m *meter) countResponse(response *http.Response, err error) {
 	if o.IsPage && m.result == outcomeFound && response.StatusCode == http.StatusOK && !isEventStream(response.Header) {
 		o.Viewer = m.exchange.origin.address()
 	}
-	m.recorder.record(o)
+	m.recorder.record(o, now)
 }
 
 // countBody is called with the error that has ended the response's body.
@@ -111,7 +112,7 @@ func (m *meter) countBody(response *http.Response, err error) {
 	}
 	truncated := !errors.Is(err, io.EOF) && !m.exchange.isClientAtFault()
 	if truncated || hasGRPCFault(response.Trailer) {
-		m.recorder.record(m.observe(outcomeCut))
+		m.recorder.record(m.observe(outcomeCut), time.Now())
 	}
 }
 

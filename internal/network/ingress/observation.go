@@ -34,7 +34,7 @@ type observation struct {
 
 // recorder takes observations to the account of a replica, which may be on another node.
 type recorder interface {
-	record(observation)
+	record(o observation, now time.Time)
 }
 
 // countedPath returns a request's escaped path, truncated to maxCountedPath.

@@ -36,12 +36,11 @@ type pathEntry struct {
 }
 
 // find returns a path's entry, or nil.
-func (t *pathTable) find(path string, now time.Time) *pathEntry {
+func (t *pathTable) find(path string) *pathEntry {
 	hash := maphash.String(pathSeed, path)
 	bucket := t[hash%pathBuckets]
 	for i := range bucket {
 		if bucket[i].hash == hash {
-			bucket[i].decay(now)
 			return &bucket[i]
 		}
 	}
@@ -50,7 +49,8 @@ func (t *pathTable) find(path string, now time.Time) *pathEntry {
 
 // obtain returns a path's entry, which it adds if necessary.
 func (t *pathTable) obtain(path string, now time.Time) *pathEntry {
-	if entry := t.find(path, now); entry != nil {
+	if entry := t.find(path); entry != nil {
+		entry.decay(now)
 		return entry
 	}
 	hash := maphash.String(pathSeed, path)

@@ -49,20 +49,20 @@ func (p *routeProfile) addAnswer(o observation, container uint64, established bo
 	}
 }
 
-func (p *routeProfile) toleratedWait(path string, now time.Time) time.Duration {
+func (p *routeProfile) toleratedWait(path string) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	tolerated := usualWaitFactor * p.waits.p90()
-	if entry := p.paths.find(path, now); entry != nil {
+	if entry := p.paths.find(path); entry != nil {
 		tolerated = max(tolerated, longestWaitFactor*entry.longestWait)
 	}
 	return tolerated
 }
 
-func (p *routeProfile) wasServedByOther(path string, container uint64, now time.Time) bool {
+func (p *routeProfile) wasServedByOther(path string, container uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	entry := p.paths.find(path, now)
+	entry := p.paths.find(path)
 	return entry != nil && (entry.first != container || entry.shared)
 }
 

@@ -20,10 +20,10 @@ const (
 	reportsPath     = "/reports"
 )
 
-// report is an observation for an account on another node.
+// report holds observations for an account on another node, oldest first.
 type report struct {
-	Account     accountID   `json:"account"`
-	Observation observation `json:"observation"`
+	Account      accountID     `json:"account"`
+	Observations []observation `json:"observations"`
 }
 
 // describeAccount sets the headers of a tunnel for a request with the given path.
@@ -51,8 +51,8 @@ type peerAccount struct {
 	transport *http.Transport
 }
 
-func (a *peerAccount) record(o observation) {
-	if a.peer.reports.add(report{a.id, o}) {
+func (a *peerAccount) record(o observation, _ time.Time) {
+	if a.peer.reports.add(a.id, o) {
 		go a.sendReports()
 	}
 }
@@ -87,19 +87,24 @@ func (a *peerAccount) post(batch []report) error {
 	return response.Body.Close()
 }
 
-// reportQueue holds the reports for one peer. It drops those beyond maxReports.
+// reportQueue holds the observations for one peer. It drops those beyond maxReported.
 type reportQueue struct {
-	mu      sync.Mutex
-	reports []report
-	sending bool
+	mu       sync.Mutex
+	accounts map[accountID][]observation
+	length   int
+	sending  bool
 }
 
 // add reports whether the caller must start a sender.
-func (q *reportQueue) add(r report) (start bool) {
+func (q *reportQueue) add(id accountID, o observation) (start bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.reports) < maxReports {
-		q.reports = append(q.reports, r)
+	if q.accounts == nil {
+		q.accounts = map[accountID][]observation{}
+	}
+	if q.length < maxReported {
+		q.accounts[id] = append(q.accounts[id], o)
+		q.length++
 	}
 	start = !q.sending
 	q.sending = true
@@ -107,11 +112,14 @@ func (q *reportQueue) add(r report) (start bool) {
 }
 
 // take empties the queue. If it returns nothing, the sender must stop.
-func (q *reportQueue) take() []report {
+func (q *reportQueue) take() (batch []report) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	batch := q.reports
-	q.reports = nil
+	for id, observations := range q.accounts {
+		batch = append(batch, report{id, observations})
+	}
+	q.accounts = nil
+	q.length = 0
 	q.sending = len(batch) > 0
 	return batch
 }
@@ -123,10 +131,13 @@ func (s *Server) handleReports(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusBadRequest)
 		return
 	}
+	now := time.Now()
 	for _, report := range batch {
 		a := s.inputs.statistics.findAccount(report.Account)
-		if a != nil && len(report.Observation.Path) <= maxCountedPath {
-			a.record(report.Observation)
+		for _, o := range report.Observations {
+			if a != nil && len(o.Path) <= maxCountedPath {
+				a.record(o, now)
+			}
 		}
 	}
 }
