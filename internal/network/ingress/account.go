@@ -21,7 +21,6 @@ type accountID struct {
 	Route     routeKey `json:"route"`
 }
 
-// slowLimit returns how long a request for a path may wait for its response header.
 func (a *account) slowLimit(path string) time.Duration {
 	return max(a.statistics.timeouts.slow, a.profile.toleratedWait(path))
 }

@@ -84,8 +84,7 @@ func (x *exchange) tryLocal(header http.Header, replica replica) (*http.Response
 		return nil, errNoReplica
 	}
 	x.upstream = replica.address
-	path := countedPath(x.request)
-	x.meter = x.newMeter(replica.account, replica.historyID, path, replica.account.slowLimit(path))
+	x.meter = x.newMeter(replica.account, replica.historyID, countedPath(x.request))
 	response, err := x.send(header, replica.transport(x.upload.isStreamed() || header["Upgrade"] != nil), replica.address, replica.dialect)
 	if err != nil {
 		replica.release()

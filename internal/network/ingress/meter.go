@@ -17,22 +17,21 @@ type meter struct {
 	recorder  recorder
 	container string
 	path      string
-	limit     time.Duration // for the response header
 
-	mu       sync.Mutex // the transport and the timer have their own goroutines
+	mu       sync.Mutex // the transport and [waitingRequests] have their own goroutines
 	sent     bool
-	uploaded time.Time // zero until the container has the whole request
-	timer    *time.Timer
+	uploaded time.Time     // zero until the container has the whole request
+	limit    time.Duration // see [meter.slowLimit]
 	slow     bool
 	result   outcome // zero while the request waits
 }
 
 // newMeter returns nil if the container has already counted the request.
-func (x *exchange) newMeter(r recorder, container, path string, limit time.Duration) *meter {
+func (x *exchange) newMeter(r recorder, container, path string) *meter {
 	if container == x.countedBy {
 		return nil
 	}
-	return &meter{exchange: x, recorder: r, container: container, path: path, limit: limit}
+	return &meter{exchange: x, recorder: r, container: container, path: path}
 }
 
 // countSent is called when the request has a connection. A transport that resends the request calls it again.
@@ -55,18 +54,27 @@ func (m *meter) startWaiting() {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.timer == nil {
+	if m.uploaded.IsZero() && m.result == 0 {
 		m.uploaded = time.Now()
-		m.timer = time.AfterFunc(m.limit, m.countSlow)
+		m.exchange.server.awaitingHeader.add(m, m.exchange.server.config.timeouts.slow)
 	}
 }
 
-func (m *meter) countSlow() {
+// slowLimit returns how long the request may wait for its header. Most are answered before it is needed.
+func (m *meter) slowLimit() time.Duration {
+	if m.limit == 0 {
+		m.limit = m.recorder.slowLimit(m.path)
+	}
+	return m.limit
+}
+
+func (m *meter) countIfSlow(least time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.result == 0 {
+	if wait := time.Since(m.uploaded); m.result == 0 && wait >= least && wait >= m.slowLimit() {
 		m.recorder.record(m.observe(outcomeSlow), time.Now())
 		m.slow = true
+		m.exchange.server.awaitingHeader.remove(m)
 	}
 }
 
@@ -83,8 +91,8 @@ func (m *meter) countResponse(response *http.Response, err error) {
 	m.exchange.countedBy = m.container
 	now := time.Now()
 	var wait time.Duration
-	if m.timer != nil {
-		m.timer.Stop()
+	if !m.uploaded.IsZero() {
+		m.exchange.server.awaitingHeader.remove(m)
 		wait = now.Sub(m.uploaded)
 	}
 	switch {
@@ -92,7 +100,7 @@ func (m *meter) countResponse(response *http.Response, err error) {
 		m.result = outcomeOf(response)
 	case !m.exchange.isClientAtFault():
 		m.result = outcomeNoResponse
-	case wait >= m.limit/impatienceFactor:
+	case wait >= m.slowLimit()/impatienceFactor:
 		m.result = outcomeSlow
 	default:
 		m.result = outcomeNeutral

@@ -34,6 +34,8 @@ type observation struct {
 
 // recorder takes observations to the account of a replica, which may be on another node.
 type recorder interface {
+	// slowLimit returns how long a request for a path may wait for its response header.
+	slowLimit(path string) time.Duration
 	record(o observation, now time.Time)
 }
 

@@ -41,7 +41,7 @@ func (x *exchange) newPeerMeter(p *peer, header http.Header, path string) *meter
 	}
 	backend, _ := strconv.ParseUint(header.Get(headerBackend), 10, 64) // an invalid one counts as retired
 	id := accountID{header.Get(headerContainer), backend, routeKey{x.route.Host, x.route.prefix}}
-	return x.newMeter(&peerAccount{id, p, x.snapshot.peers.transport}, id.Container, path, limit)
+	return x.newMeter(&peerAccount{id, p, x.snapshot.peers.transport, limit}, id.Container, path)
 }
 
 // peerAccount is the [recorder] for a replica on another node.
@@ -49,7 +49,10 @@ type peerAccount struct {
 	id        accountID
 	peer      *peer
 	transport *http.Transport
+	limit     time.Duration
 }
+
+func (a *peerAccount) slowLimit(string) time.Duration { return a.limit }
 
 func (a *peerAccount) record(o observation, _ time.Time) {
 	if a.peer.reports.add(a.id, o) {

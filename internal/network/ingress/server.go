@@ -72,6 +72,8 @@ type Server struct {
 	waiting  atomic.Int64 // requests without a replica
 	passing  passthroughCounts
 	encoders atomic.Int64 // responses being compressed
+
+	awaitingHeader waitingRequests
 }
 
 // Start starts an ingress. If another one runs in the same directory, they share its listeners until either shuts down.
