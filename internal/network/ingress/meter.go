@@ -17,22 +17,21 @@ type meter struct {
 	recorder  recorder
 	container string
 	path      string
-	limit     time.Duration // for the response header
 
-	mu       sync.Mutex // the transport and the timer have their own goroutines
+	mu       sync.Mutex // the transport and [waitingRequests] have their own goroutines
 	sent     bool
-	uploaded time.Time // zero until the container has the whole request
-	timer    *time.Timer
+	uploaded time.Time     // zero until the container has the whole request
+	limit    time.Duration // see [meter.slowLimit]
 	slow     bool
 	result   outcome // zero while the request waits
 }
 
 // newMeter returns nil if the container has already counted the request.
-func (x *exchange) newMeter(r recorder, container, path string, limit time.Duration) *meter {
+func (x *exchange) newMeter(r recorder, container, path string) *meter {
 	if container == x.countedBy {
 		return nil
 	}
-	return &meter{exchange: x, recorder: r, container: container, path: path, limit: limit}
+	return &meter{exchange: x, recorder: r, container: container, path: path}
 }
 
 // countSent is called when the request has a connection. A transport that resends the request calls it again.
@@ -44,7 +43,7 @@ func (m *meter) countSent() {
 	defer m.mu.Unlock()
 	if !m.sent {
 		m.sent = true
-		m.recorder.record(observation{Outcome: outcomeSent})
+		m.recorder.record(observation{Outcome: outcomeSent}, time.Now())
 	}
 }
 
@@ -55,18 +54,27 @@ func (m *meter) startWaiting() {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.timer == nil {
+	if m.uploaded.IsZero() && m.result == 0 {
 		m.uploaded = time.Now()
-		m.timer = time.AfterFunc(m.limit, m.countSlow)
+		m.exchange.server.awaitingHeader.add(m, m.exchange.server.config.timeouts.slow)
 	}
 }
 
-func (m *meter) countSlow() {
+// slowLimit returns how long the request may wait for its header. Most are answered before it is needed.
+func (m *meter) slowLimit() time.Duration {
+	if m.limit == 0 {
+		m.limit = m.recorder.slowLimit(m.path)
+	}
+	return m.limit
+}
+
+func (m *meter) countIfSlow(least time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.result == 0 {
-		m.recorder.record(m.observe(outcomeSlow))
+	if wait := time.Since(m.uploaded); m.result == 0 && wait >= least && wait >= m.slowLimit() {
+		m.recorder.record(m.observe(outcomeSlow), time.Now())
 		m.slow = true
+		m.exchange.server.awaitingHeader.remove(m)
 	}
 }
 
@@ -81,17 +89,18 @@ func (m *meter) countResponse(response *http.Response, err error) {
 		return
 	}
 	m.exchange.countedBy = m.container
+	now := time.Now()
 	var wait time.Duration
-	if m.timer != nil {
-		m.timer.Stop()
-		wait = time.Since(m.uploaded)
+	if !m.uploaded.IsZero() {
+		m.exchange.server.awaitingHeader.remove(m)
+		wait = now.Sub(m.uploaded)
 	}
 	switch {
 	case err == nil:
 		m.result = outcomeOf(response)
 	case !m.exchange.isClientAtFault():
 		m.result = outcomeNoResponse
-	case wait >= m.limit/impatienceFactor:
+	case wait >= m.slowLimit()/impatienceFactor:
 		m.result = outcomeSlow
 	default:
 		m.result = outcomeNeutral
@@ -101,7 +110,7 @@ func (m *meter) countResponse(response *http.Response, err error) {
 	if o.IsPage && m.result == outcomeFound && response.StatusCode == http.StatusOK && !isEventStream(response.Header) {
 		o.Viewer = m.exchange.origin.address()
 	}
-	m.recorder.record(o)
+	m.recorder.record(o, now)
 }
 
 // countBody is called with the error that has ended the response's body.
@@ -111,7 +120,7 @@ func (m *meter) countBody(response *http.Response, err error) {
 	}
 	truncated := !errors.Is(err, io.EOF) && !m.exchange.isClientAtFault()
 	if truncated || hasGRPCFault(response.Trailer) {
-		m.recorder.record(m.observe(outcomeCut))
+		m.recorder.record(m.observe(outcomeCut), time.Now())
 	}
 }
 
