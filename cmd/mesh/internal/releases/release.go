@@ -84,9 +84,12 @@ func ReportPlanned(a *cli.App, plan api.ReleasePlan, release api.Release) (err e
 // PrintServing prints the last line of a release that succeeded.
 func PrintServing(a *cli.App, plan api.ReleasePlan, release api.Release) {
 	var requests string
+	var sum api.RequestCounts
 	for _, step := range release.Steps {
 		if step.Requests != nil {
-			requests = "; " + step.Requests.String()
+			sum.Total += step.Requests.Total
+			sum.Errors += step.Requests.Errors
+			requests = "; " + sum.String()
 		}
 	}
 	switch {
