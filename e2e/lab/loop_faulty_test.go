@@ -2,7 +2,9 @@ package lab
 
 import (
 	"net/http"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -48,6 +50,11 @@ type fakeDatabase struct {
 	// isOverloaded makes nine of the first version's ten queries fail.
 	isOverloaded atomic.Bool
 	queries      atomic.Int64
+	// lastNodeFails is the method that fails for the third node to get the next version. The controller chooses their order.
+	lastNodeFails atomic.Value
+
+	mu      sync.Mutex
+	updated []string // the addresses from which the next version has sent queries
 }
 
 func (s sites) newFakeDatabase() *fakeDatabase {
@@ -63,10 +70,22 @@ func (d *fakeDatabase) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Path == "/rename":
 		d.isRenamed.Store(true)
 	case d.isDown.Load(),
+		!isFirst && d.positionOf(r) == 3 && d.lastNodeFails.Load() == r.FormValue("method"),
 		isFirst && isWrite && d.isRenamed.Load(),
 		isFirst && d.isOverloaded.Load() && d.queries.Add(1)%10 != 0:
 		w.WriteHeader(http.StatusInternalServerError)
 	}
+}
+
+// positionOf returns the place of a query's node, from 1, among those that run the next version.
+func (d *fakeDatabase) positionOf(r *http.Request) int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	address, _, _ := strings.Cut(r.RemoteAddr, ":")
+	if !slices.Contains(d.updated, address) {
+		d.updated = append(d.updated, address)
+	}
+	return slices.Index(d.updated, address) + 1
 }
 
 // awaitExit returns a command's exit code and its last line apart from hints, and logs its output.

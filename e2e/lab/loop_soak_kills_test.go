@@ -18,11 +18,17 @@ const (
 
 var soakKills = []struct {
 	name string
-	kill func(s sites, soaking *lab.Machine)
+	kill func(s sites, soaking []string)
 }{
-	{"host", sites.killAndRestartHost},
-	{"controller", func(s sites, _ *lab.Machine) { s.killController() }},
-	{"broker", func(s sites, _ *lab.Machine) { s.must(s.m1.Signal(s.Context(), "KILL", lab.Broker)) }},
+	{"host", sites.killHosts},
+	{"controller", func(s sites, _ []string) { s.killController() }},
+	{"broker", func(s sites, _ []string) { s.must(s.m1.Signal(s.Context(), "KILL", lab.Broker)) }},
+}
+
+func (s sites) killHosts(nodes []string) {
+	for _, node := range slices.Compact(nodes) {
+		s.killAndRestartHost(s.machine(node))
+	}
 }
 
 func TestLongLoopEndsASoakDespiteAKill(t *testing.T) {
@@ -35,7 +41,7 @@ func TestLongLoopEndsASoakDespiteAKill(t *testing.T) {
 }
 
 // killDuringSoaks releases a good and a bad version of two modules, and calls kill at the bad one's first response.
-func (s sites) killDuringSoaks(version string, kill func(sites, *lab.Machine)) {
+func (s sites) killDuringSoaks(version string, kill func(sites, []string)) {
 	goodSite := s.faultySite("sound", version, object{})
 	goodSite.soak = overlappingSoak
 	badSite := s.faultySite("unsound", version, object{"FAULT": "post"})
@@ -53,12 +59,11 @@ func (s sites) killDuringSoaks(version string, kill func(sites, *lab.Machine)) {
 	firstGood := good.awaitVersion(version)
 	badDeploy := s.startMeshCommand("deploy", bad.module, "--no-build", "-y")
 	firstBad := bad.awaitVersion(version)
-	node := firstBad.header.Get("Node")
-	if soaked := time.Since(firstGood.at); soaked > overlappingSoak*time.Second || firstGood.header.Get("Node") != node {
-		s.Errorf("the good version has served on %s for %s, want it still to soak on %s", firstGood.header.Get("Node"), soaked, node)
+	if soaked := time.Since(firstGood.at); soaked > overlappingSoak*time.Second {
+		s.Errorf("the good version has served for %s, want it still to soak", soaked)
 	}
 	killed := time.Now()
-	kill(s, s.machine(node))
+	kill(s, []string{firstBad.header.Get("Node"), firstGood.header.Get("Node")})
 	s.Logf("the kill came %s after the bad version's first response, and took %s", killed.Sub(firstBad.at), time.Since(killed))
 
 	s.assertDeployEnds(badDeploy, bad, 4, api.ReleaseRolledBack, firstVersion)

@@ -12,14 +12,13 @@ import (
 
 // soakRow is a module whose first version works, with the next version and the result of its release.
 type soakRow struct {
-	name string
-	// fault is that of the next version, on faultyNode or else everywhere; see testdata/faulty.
-	fault, faultyNode string
-	edit              func(server object) // changes both versions
-	volume            bool
-	database          bool
-	renamesColumn     bool // in a release job
-	remote            bool // it runs on m2, and its visitors use only the other ingresses
+	name          string
+	fault         string              // of the next version; see testdata/faulty
+	edit          func(server object) // changes both versions
+	volume        bool
+	database      bool
+	renamesColumn bool // in a release job
+	remote        bool // it runs on m2, and its visitors use only the other ingresses
 
 	traffic traffic
 	// before runs once the visitors have started, and during once they have seen the next version.
@@ -57,8 +56,8 @@ func rowsThatVisitorsReveal() []soakRow {
 			rolledBackAt: 1, message: worseForVisitors, maxFailed: 15,
 		},
 		{
-			name: "post-last-node", fault: "post", faultyNode: "m3", traffic: twentyASecond(postForm),
-			rolledBackAt: 3, message: "on m3: .*" + worseForVisitors, maxFailed: 100,
+			name: "post-last-node", database: true, traffic: twentyASecond(postForm), before: failOnLastNode(http.MethodPost),
+			rolledBackAt: 3, message: worseForVisitors, maxFailed: 100,
 		},
 		{
 			name: "post", fault: "post", traffic: twentyASecond(postForm), before: (*soakRun).openStreams,
@@ -82,7 +81,7 @@ func rowsThatNoVisitorSees() []soakRow {
 		health["status"] = []int{http.StatusOK, http.StatusNotFound}
 	}
 	rows := []soakRow{
-		{name: "last-node", fault: "500", faultyNode: "m3", rolledBackAt: 3, message: "on m3: .*" + worseWhenAsked("500")},
+		{name: "last-node", database: true, before: failOnLastNode(http.MethodGet), rolledBackAt: 3, message: worseWhenAsked("500")},
 		{name: "all-404-accepted", fault: "404", edit: accept404, rolledBackAt: 1, message: worseWhenAsked("404")},
 		{
 			name: "popular-page", fault: "one page", before: func(r *soakRun) { r.makePopular([]visit{{http.MethodGet, "/page/0"}}) },
@@ -144,6 +143,10 @@ func rowsThatStay() []soakRow {
 			message: noneFailed, excuses: isOldName,
 		},
 	}
+}
+
+func failOnLastNode(method string) func(*soakRun) {
+	return func(r *soakRun) { r.db.lastNodeFails.Store(method) }
 }
 
 func (r *soakRun) interruptDatabase() {

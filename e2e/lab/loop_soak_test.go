@@ -105,7 +105,7 @@ func (s sites) installRows(prefix string, rows []soakRow) (runs []*soakRun) {
 			r.db = s.newFakeDatabase()
 		}
 		r.first = r.site(s, prefix+row.name, firstVersion, object{})
-		r.next = r.site(s, prefix+row.name, nextVersion, object{"FAULT": row.fault, "FAULTY_NODE": row.faultyNode})
+		r.next = r.site(s, prefix+row.name, nextVersion, object{"FAULT": row.fault})
 		r.next.soak = defaultSoak
 		if row.rolledBackAt > 0 {
 			r.next.window = shortWindow
@@ -177,18 +177,32 @@ func (r *soakRun) deploy(s sites) {
 	r.disturb()
 	code, lastLine := s.awaitExit(command)
 	s.Logf("exit code %d: %s", code, lastLine)
+	release := r.check(s)
 	wantCode := 0
+	wantLine := "^" + r.module + " serves .*; " + sumRequests(release).String() + "$"
 	if r.row.rolledBackAt > 0 {
 		wantCode = 4
+		wantLine = r.row.message
 	}
-	if code != wantCode || !regexp.MustCompile(r.row.message).MatchString(lastLine) {
-		s.Errorf("exit code = %d after %q, want %d after %q", code, lastLine, wantCode, r.row.message)
+	if code != wantCode || !regexp.MustCompile(wantLine).MatchString(lastLine) {
+		s.Errorf("exit code = %d after %q, want %d after %q", code, lastLine, wantCode, wantLine)
 	}
-	r.check(s)
+}
+
+// sumRequests returns the requests of all replicas.
+func sumRequests(release api.Release) *api.RequestCounts {
+	sum := &api.RequestCounts{}
+	for _, step := range release.Steps {
+		if step.Requests != nil {
+			sum.Total += step.Requests.Total
+			sum.Errors += step.Requests.Errors
+		}
+	}
+	return sum
 }
 
 // check waits for the release, and compares its results with the row.
-func (r *soakRun) check(s sites) {
+func (r *soakRun) check(s sites) api.Release {
 	history := s.awaitHistory(r.module)
 	release := history[len(history)-1]
 	r.checkRequests(s)
@@ -210,6 +224,7 @@ func (r *soakRun) check(s sites) {
 	if got := r.servedVersions(); slices.ContainsFunc(got, func(version string) bool { return version != wantVersion }) {
 		s.Errorf("the ingresses serve the versions %q, want %s", got, wantVersion)
 	}
+	return release
 }
 
 func (r *soakRun) checkRequests(s sites) {

@@ -21,9 +21,6 @@ var (
 )
 
 func main() {
-	if node := os.Getenv("FAULTY_NODE"); node != "" && node != os.Getenv("NODE") {
-		fault = ""
-	}
 	server := &http.Server{Addr: ":8080", Handler: http.HandlerFunc(serve), Protocols: new(http.Protocols)}
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetUnencryptedHTTP2(true)
