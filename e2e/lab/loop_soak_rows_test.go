@@ -132,7 +132,7 @@ func rowsThatStay() []soakRow {
 		},
 		{
 			name: "job", fault: "warm-up", database: true, renamesColumn: true, traffic: twentyASecond(postForm),
-			message: someRequests, excuses: isFromDatabase,
+			message: someRequests + `; on m\d, the previous version failed \d+ requests after the release job`, excuses: isFromDatabase,
 		},
 		{
 			name: "job-post", fault: "post warm-up", database: true, renamesColumn: true, traffic: twentyASecond(postForm),

@@ -68,8 +68,6 @@ type soak struct {
 	// backends are those of the new version, and restarts has their containers' counts at the start.
 	backends []control.Backend
 	restarts map[string]int
-	// sinceJob counts the previous version's requests since the release job started.
-	sinceJob errorrate.Counts
 	// explained has each page's failures as of trial.Discarded.
 	explained map[control.Page]errorrate.Counts
 	asked     map[control.Page]askedPage
@@ -92,7 +90,7 @@ func (s *soak) run(ctx context.Context) {
 			return
 		}
 		history := s.routes.readHistory(ctx, s.backends...)
-		s.trial.Result.Seen = history.Total.Plus(s.sinceJob)
+		s.trial.Result.Seen = history.Total
 		if s.act(ctx, history) {
 			return
 		}
@@ -110,12 +108,12 @@ func (s *soak) begin(ctx context.Context) {
 	seconds := errorrate.Seconds(before.Seconds)
 	if s.trial.JobSeconds > 0 {
 		sinceJob := seconds.Last(time.Since(s.trial.Started) + time.Duration(s.trial.JobSeconds+1)*time.Second)
-		s.sinceJob = sinceJob.Sum()
+		s.trial.Result.SinceJob = sinceJob.Sum()
 		seconds = seconds[:len(seconds)-len(sinceJob)]
 	}
 	s.rule = errorrate.Soak{
 		Length: max(minSoak, time.Duration(s.trial.Seconds*float64(time.Second))),
-		Before: errorrate.Baseline(before.Total.Minus(s.sinceJob), seconds),
+		Before: errorrate.Baseline(before.Total.Minus(s.trial.Result.SinceJob), seconds),
 	}
 	if !s.trial.WentBack {
 		s.trial.Result.Previous = s.rule.Before

@@ -167,6 +167,8 @@ func TestLongTrialReturnsToTheNewVersionAfterAJob(t *testing.T) {
 	s.release(schema.Trial{Seconds: 10, JobSeconds: 1}, s.version("new", "post warm-up"))
 	if r := s.awaitResult(); r.outcome != host.OutcomeApplied || r.Verdict == errorrate.Worse || r.Verdict == errorrate.Returned {
 		t.Errorf("result = %+v, want the new version to stay", r)
+	} else if r.SinceJob.Errors == 0 {
+		t.Errorf("requests since the job = %+v, want the old version's failures", r.SinceJob)
 	}
 	s.assertSettledAt("new")
 }

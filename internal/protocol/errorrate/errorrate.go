@@ -41,6 +41,8 @@ type Status struct {
 	Seen     Counts  `json:"seen,omitzero"`
 	Previous Counts  `json:"previous,omitzero"`
 	Verdict  Verdict `json:"verdict,omitempty"`
+	// SinceJob counts the previous version's requests from the start of a release job, which may have broken it.
+	SinceJob Counts `json:"sinceJob,omitzero"`
 	// Recent counts the requests of about the last ten seconds.
 	Recent Counts `json:"recent,omitzero"`
 	// Outage is set while most requests have been failing for at least a minute, and counts those of that time.

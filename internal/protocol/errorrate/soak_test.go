@@ -14,7 +14,9 @@ type traffic func(second int) Counts
 
 // steady sends evenly spaced requests, of which evenly spaced ones fail.
 func steady(perSecond, share float64) traffic {
-	count := func(second int, rate float64) int64 { return int64(float64(second+1)*rate) - int64(float64(second)*rate) }
+	count := func(second int, rate float64) int64 {
+		return int64(float64(second+1)*rate) - int64(float64(second)*rate)
+	}
 	return func(second int) Counts {
 		requests := count(second, perSecond)
 		errors := min(requests, count(second, perSecond*share))
@@ -97,7 +99,9 @@ type site struct {
 	burstsPerHour           float64
 }
 
-func logUniform(random *rand.Rand, low, high float64) float64 { return low * math.Pow(high/low, random.Float64()) }
+func logUniform(random *rand.Rand, low, high float64) float64 {
+	return low * math.Pow(high/low, random.Float64())
+}
 
 func newSite(seed uint64) site {
 	random := rand.New(rand.NewPCG(seed, 1))

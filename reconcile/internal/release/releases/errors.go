@@ -2,6 +2,7 @@ package releases
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/protocol/errorrate"
@@ -36,7 +37,7 @@ func trialStatus(s step, last *replicas.Node) errorrate.Status {
 func (r *runner) noteVerdict(s *step, last *replicas.Node) {
 	status := trialStatus(*s, last)
 	if status.Generation > 0 {
-		s.Requests = &api.RequestCounts{Total: status.Seen.Requests, Errors: status.Seen.Failed()}
+		s.Requests = &api.RequestCounts{Total: status.Seen.Requests + status.SinceJob.Requests, Errors: status.Seen.Failed() + status.SinceJob.Failed()}
 		s.Message = s.Requests.String()
 	}
 	describe := func(cause string) string { return "on " + s.Node + ", " + status.DescribeVerdict() + "; " + cause }
@@ -56,6 +57,8 @@ func (r *runner) noteVerdict(s *step, last *replicas.Node) {
 		}
 	case status.Verdict != "":
 		r.addCaveat(s.Node, describe("it was not rolled back, because the previous version fails too"))
+	case status.SinceJob.Failed() > 0:
+		r.addCaveat(s.Node, fmt.Sprintf("on %s, the previous version failed %d requests after the release job", s.Node, status.SinceJob.Failed()))
 	}
 }
 

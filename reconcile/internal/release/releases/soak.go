@@ -193,14 +193,11 @@ func (r *release) addCaveat(node, text string) {
 // describeSuccess returns the message of a release that has succeeded.
 func (r *release) describeSuccess() string {
 	var notes []string
+	if requests := r.countRequests(); requests != nil && (requests.Total > 0 || len(r.Caveats) == 0) {
+		notes = append(notes, requests.String())
+	}
 	for _, node := range sortedKeys(r.Caveats) {
 		notes = append(notes, r.Caveats[node])
 	}
-	if len(notes) > 0 {
-		return shortlist.Join(notes, "; ", namedInProgress)
-	}
-	if requests := r.countRequests(); requests != nil {
-		return requests.String()
-	}
-	return ""
+	return shortlist.Join(notes, "; ", namedInProgress)
 }

@@ -50,6 +50,10 @@ func TestHostsVerdictDecidesARelease(t *testing.T) {
 			next: failing(errorrate.Returned, 100), edits: []func(*schema.Manifest){withReleaseJob}, soak: 1, state: api.ReleaseFailed,
 			message: "the new version still serves, because the previous one fails too since the release job",
 		},
+		"a job has broken the previous version": {
+			next: errorrate.Status{Seen: errorrate.Counts{Requests: 4}, SinceJob: errorrate.Counts{Requests: 3, Errors: 3}}, soak: 1, state: api.ReleaseSucceeded,
+			message: "9 of 21 requests failed; on n1, the previous version failed 3 requests after the release job",
+		},
 		"some fail with a volume": {next: failing(errorrate.Converted, 20), soak: 1, state: api.ReleaseSucceeded, message: "it may have converted its data"},
 	} {
 		t.Run(name, func(t *testing.T) {
