@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"time"
 
@@ -15,8 +16,12 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// askPause is the pause before a version that is worse is asked again.
-const askPause = 500 * time.Millisecond
+const (
+	// askPause is the pause before a version that is worse is asked again.
+	askPause = 500 * time.Millisecond
+	// previousTimeout is how long the previous version may take. A page for which it is too slow proves nothing.
+	previousTimeout = 30 * time.Second
+)
 
 // comparison asks a new container and its predecessor for the same pages.
 type comparison struct {
@@ -64,7 +69,7 @@ func (u *moduleUpdate) askBeforeStop(ctx context.Context, c engine.Container) {
 		return
 	}
 	b := u.trial.Before[i]
-	answers := ask.All(ctx, b, u.routes.listPages(ctx, b, b), u.waits.ProbeTimeout)
+	answers := ask.All(ctx, b, u.routes.listPages(ctx, b, b), previousTimeout)
 	u.node.updateTrial(u.module, u.trial.Attempt, func(t *trial) {
 		all := map[string]ask.Answers{c.ID: answers}
 		maps.Copy(all, t.Answers)
@@ -92,14 +97,16 @@ func (c *comparison) await(ctx context.Context) error {
 	next := c.backendOf(ctx, c.resource, container)
 	pages := c.listPages(ctx, c.previous, next)
 	started := time.Now()
-	previous := c.stored
-	for {
-		answers := ask.All(ctx, next, pages, previous.Timeout(c.waits.ProbeTimeout))
+	answers := ask.Answers{}
+	previous := ask.Answers(cloneMap(c.stored))
+	for open := pages; ; open = answers.Unserved(pages) {
+		timeout := c.timeoutAfter(previous)
+		maps.Copy(answers, ask.All(ctx, next, open, timeout))
 		if answers.AllWork() {
 			return nil
 		}
 		if c.stored == nil && isServing(c.previous) {
-			previous = ask.All(ctx, c.previous, pages, c.waits.ProbeTimeout)
+			maps.Copy(previous, ask.All(ctx, c.previous, open, previousTimeout))
 		}
 		page, isWorse := ask.FindWorse(pages, previous, answers, c.wait.check.Path)
 		if c.previous.Container == "" {
@@ -109,13 +116,23 @@ func (c *comparison) await(ctx context.Context) error {
 			return ctx.Err()
 		}
 		answer, _ := answers.To(page)
-		if c.givesUp(ctx, answer, time.Since(started)) {
+		hadTooLittleTime := answer.TimedOut && 2*timeout < c.timeoutAfter(previous)
+		if !hadTooLittleTime && c.givesUp(ctx, answer, time.Since(started)) {
 			return c.describe(page, previous, answers)
 		}
 		if !backoff.Sleep(ctx, askPause) {
 			return ctx.Err()
 		}
 	}
+}
+
+// timeoutAfter returns how long the new container may take, given its predecessor's answers. In a first release, that is the time
+// which a predecessor would get.
+func (c *comparison) timeoutAfter(previous ask.Answers) time.Duration {
+	if c.previous.Container == "" {
+		return min(previousTimeout, c.wait.check.startupTimeout())
+	}
+	return min(previous.Timeout(c.waits.ProbeTimeout), 2*previousTimeout)
 }
 
 // givesUp reports whether a container has been worse for too long. While the ingress holds requests, a plain error ends the wait early
@@ -128,13 +145,25 @@ func (c *comparison) givesUp(ctx context.Context, answer ask.Answer, asked time.
 	if c.stored == nil {
 		return false
 	}
-	hasOwnWindow := c.wait.check.Window > 0
-	if age > c.waits.HoldRelease {
-		c.logIngressError(c.resource.ID, c.routeTo(ctx, c.resource, c.container))
-		seen := c.readHistory(ctx, control.Backend{Container: c.container}).Total
-		return !hasOwnWindow && seen.Failed() >= 10 && seen.MostFail()
+	mayBeStarting := answer.Status == http.StatusServiceUnavailable || (answer.Status == 0 && !hasProbe(c.wait.check.Health))
+	if limit := c.errorLimit(); limit > 0 && !mayBeStarting {
+		return asked > limit
 	}
-	return !hasOwnWindow && !answer.MayBeStarting() && asked > c.waits.HoldRelease/3
+	if age < c.waits.HoldRelease {
+		return false
+	}
+	c.logIngressError(c.resource.ID, c.routeTo(ctx, c.resource, c.container))
+	seen := c.readHistory(ctx, control.Backend{Container: c.container}).Total
+	return c.errorLimit() > 0 && seen.Failed() >= 10 && seen.MostFail()
+}
+
+// errorLimit returns how long the new container may answer with a plain error while visitors wait, or 0 if only its window applies.
+// c may be nil.
+func (c *comparison) errorLimit() time.Duration {
+	if c == nil || c.stored == nil || c.wait.check.Window > 0 {
+		return 0
+	}
+	return c.waits.HoldRelease / 3
 }
 
 // describe names a page that visitors have chosen only in the output, which needs the permission for logs.
@@ -144,9 +173,12 @@ func (c *comparison) describe(page control.Page, previous, next ask.Answers) err
 	if before, compared := previous.To(page); compared {
 		result += ", against " + before.String() + " from the previous version"
 	}
-	waited := time.Since(c.wait.since).Round(time.Second)
+	waited := time.Since(c.wait.since).Round(time.Second).String()
+	if time.Since(c.wait.since) > c.wait.check.startupTimeout() {
+		waited += " (health.window)"
+	}
 	describe := func(name string) error {
-		err := fmt.Errorf("after %s (health.window), %s still gives %s", waited, name, result)
+		err := fmt.Errorf("after %s, %s still gives %s", waited, name, result)
 		return faultError{err, schema.Fault{Reason: schema.FaultServerErrors}}
 	}
 	request := "GET " + page.Host + page.Path

@@ -266,5 +266,11 @@ func (p *prober) probePath(ctx context.Context, health *healthCheck, address str
 	if response.StatusCode == http.StatusBadRequest || response.StatusCode == http.StatusForbidden {
 		return fmt.Errorf("%w; check that the application allows the host name %s", err, request.Host)
 	}
+	if response.StatusCode == http.StatusInternalServerError {
+		return brokenPageError{err}
+	}
 	return err
 }
+
+// brokenPageError is the status 500 from a health check. A server that is still starting rather answers with 502 or 503, or not at all.
+type brokenPageError struct{ error }

@@ -52,6 +52,8 @@ type healthWait struct {
 	grace     time.Duration // how long crashes are tolerated
 	minWindow time.Duration // extends the check's window
 	uptime    time.Duration // how long the process must run without interruption
+	// errorLimit, if set, is how long the check may get a [brokenPageError].
+	errorLimit time.Duration
 	// mustStayUp counts the required uptime from the passed check, and tolerates no crash after it. It is for a
 	// process that takes over from one that still works.
 	mustStayUp bool
@@ -122,6 +124,7 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 	}
 	up := wait.resumeUptime(first)
 	var probeErr error
+	unbroken := time.Now()
 	for now := first; err == nil; now, err = wait.inspect(ctx) {
 		if up.samples++; !now.running || now.restarts != up.restarts {
 			if up.healthy && wait.mustStayUp {
@@ -141,6 +144,12 @@ func (p *prober) waitHealthy(ctx context.Context, wait healthWait) error {
 		}
 		if wait.check != nil && now.running && !up.healthy {
 			probeErr = p.probeStartingProcess(ctx, wait, now.pid, up)
+		}
+		if !errors.As(probeErr, new(brokenPageError)) {
+			unbroken = time.Now()
+		}
+		if wait.errorLimit > 0 && time.Since(unbroken) > wait.errorLimit {
+			return faultError{fmt.Errorf("not healthy for %s while visitors wait: %w", wait.errorLimit, probeErr), schema.Fault{Reason: schema.FaultCheckFailed}}
 		}
 		if errors.Is(probeErr, errCloudInitFailed) {
 			return faultError{probeErr, schema.Fault{Reason: schema.FaultCheckFailed}}

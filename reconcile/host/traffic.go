@@ -51,6 +51,7 @@ func (u *moduleUpdate) awaitRoutedContainer(ctx context.Context, w DesiredResour
 	asking := u.prepareAsking(w, comparison, route)
 	defer asking.stop()
 	wait.mustStayUp = wait.mustStayUp || takesOver
+	wait.errorLimit = comparison.errorLimit()
 	wait.onHealthy = func() {
 		asking.start()
 		if !takesOver || (wait.check != nil && hasProbe(wait.check.Health)) { // an open port proves little, so the container must also stay up

@@ -275,3 +275,40 @@ func TestLongTrialNamesAVisitorsPageOnlyInTheOutput(t *testing.T) {
 	assertContains(t, "output", r.fault.Output, "GET shop.example.org/page/0: 500")
 	wantAtMost(t, stop(), 0)
 }
+
+func TestLongTrialWaitsForASlowPreviousVersion(t *testing.T) {
+	t.Parallel()
+	s := newTrialSite(t, nil)
+	s.deploy(s.with(s.version("old", "slow"))...)
+	s.awaitResult()
+	broken := s.version("new", "500")
+	broken.Health.Window = 1
+	s.release(schema.Trial{}, broken)
+	assertContains(t, "cause", s.wantResult("old", "").cause, "gives 500, against 200")
+
+	asSlow := s.version("new", "slow")
+	asSlow.Health.Window = 4
+	s.release(schema.Trial{}, asSlow)
+	s.wantResult("new", "")
+}
+
+func TestLongTrialEndsWhileVisitorsAreHeld(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ fault, healthPath, cause string }{
+		"a page fails":       {"500", "/up", "still gives 500"},
+		"a page hangs":       {"hang", "/up", "still gives no answer"},
+		"the check gets 500": {"500", "/", "not healthy for 15s while visitors wait"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newTrialSite(t, func(r *schema.Resource) {
+				withDataVolume(r)
+				r.Health = &schema.Health{Path: c.healthPath}
+			})
+			stop := s.visitors(twentyASecond, getHome)
+			s.release(firstReplica, s.version("new", c.fault))
+			assertContains(t, "cause", s.wantResult("old", "").cause, c.cause)
+			wantAtMost(t, stop(), 0)
+		})
+	}
+}

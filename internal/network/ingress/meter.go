@@ -107,7 +107,7 @@ func (m *meter) countResponse(response *http.Response, err error) {
 	}
 	o := m.observe(m.result)
 	o.Wait = wait
-	if o.IsPage && m.result == outcomeFound && response.StatusCode == http.StatusOK && !isEventStream(response.Header) {
+	if o.IsPage && m.result == outcomeFound && isRepeatable(response) {
 		o.Viewer = m.exchange.origin.address()
 	}
 	m.recorder.record(o, now)

@@ -81,6 +81,11 @@ func hasGRPCFault(header http.Header) bool {
 	return false
 }
 
+// isRepeatable reports whether a response makes its page one that a release may request. Applications count or limit downloads.
+func isRepeatable(response *http.Response) bool {
+	return response.StatusCode == http.StatusOK && !isEventStream(response.Header) && response.Header["Content-Disposition"] == nil
+}
+
 func isEventStream(header http.Header) bool {
 	mediaType, _, _ := strings.Cut(header.Get("Content-Type"), ";")
 	return strings.EqualFold(strings.TrimSpace(mediaType), "text/event-stream")

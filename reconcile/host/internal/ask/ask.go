@@ -28,9 +28,10 @@ const (
 
 // Answer is a container's response to one request.
 type Answer struct {
-	Status int           `json:"status,omitempty"` // 0 if there was no valid response
-	IsCut  bool          `json:"isCut,omitempty"`
-	Wait   time.Duration `json:"wait,omitempty"` // for the header
+	Status   int           `json:"status,omitempty"` // 0 if there was no valid response
+	TimedOut bool          `json:"timedOut,omitempty"`
+	IsCut    bool          `json:"isCut,omitempty"`
+	Wait     time.Duration `json:"wait,omitempty"` // for the header
 }
 
 // Fails reports whether a visitor would have seen a server's error.
@@ -41,15 +42,12 @@ func (a Answer) Fails() bool {
 // Works reports whether the page was served.
 func (a Answer) Works() bool { return !a.Fails() && a.Status < http.StatusBadRequest }
 
-// MayBeStarting reports whether the answer is typical of a server that listens before it is ready.
-func (a Answer) MayBeStarting() bool {
-	return a.Status == 0 || a.Status == http.StatusServiceUnavailable
-}
-
 func (a Answer) String() string {
 	switch {
-	case a.Status == 0:
+	case a.TimedOut:
 		return "no answer"
+	case a.Status == 0:
+		return "no valid response"
 	case a.IsCut:
 		return strconv.Itoa(a.Status) + " with a body that is cut off"
 	}
@@ -116,7 +114,7 @@ func send(ctx context.Context, address string, route control.Route, page control
 	started := time.Now()
 	response, err := transport.RoundTrip(request)
 	if err != nil {
-		return Answer{}
+		return Answer{TimedOut: ctx.Err() != nil}
 	}
 	defer response.Body.Close()
 	answer := Answer{Status: response.StatusCode, Wait: time.Since(started)}

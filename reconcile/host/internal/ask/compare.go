@@ -27,6 +27,11 @@ func (a Answers) To(page control.Page) (Answer, bool) {
 	return answer, asked
 }
 
+// Unserved returns the pages that have not been requested yet, or did not work.
+func (a Answers) Unserved(pages []control.Page) []control.Page {
+	return slices.DeleteFunc(slices.Clone(pages), func(page control.Page) bool { return a[keyOf(page)].Works() })
+}
+
 // AllWork reports whether each page was served, in which case no other version can be better.
 func (a Answers) AllWork() bool {
 	for _, answer := range a {

@@ -35,6 +35,8 @@ func serveFaults() {
 			strings.HasSuffix(string(marker), "1"), fault == "one page" && r.URL.Path == "/page/0",
 			fault == "500", fault == "post" && isWrite, fault == "warm-up" && !isWarm, fault == "post warm-up" && isWrite && !isWarm:
 			w.WriteHeader(http.StatusInternalServerError)
+		case fault == "slow":
+			time.Sleep(5 * time.Second)
 		case fault == "hang":
 			<-r.Context().Done()
 		case fault == "cut":

@@ -90,7 +90,9 @@ func TestReleaseWaitsForTheVerdictOfTheLastReplica(t *testing.T) {
 	onLastNode(errorrate.Status{Soaking: true})
 	l.build("blog", "2", func(m *schema.Manifest) { m.Soak = new(1) })
 	id := l.deploy("blog")
-	l.serveUntil("the last replica is watched", func() bool { return strings.Contains(l.current(id).Message, "on n3") && l.running["n3"]["blog/run"] == "2" })
+	l.serveUntil("the last replica is watched", func() bool {
+		return strings.Contains(l.current(id).Message, "on n3") && l.running["n3"]["blog/run"] == "2"
+	})
 	if first, last := l.lastPushed("n1").Trials["blog"], l.lastPushed("n3").Trials["blog"]; first.Seconds != 1 || last.Generation == 0 || last.Seconds != 0 {
 		t.Errorf("trials = %+v on n1 and %+v on n3, want a soak only in the first", first, last)
 	}
