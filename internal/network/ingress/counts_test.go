@@ -97,6 +97,8 @@ func scripted(w http.ResponseWriter, r *http.Request) {
 	case "trailer":
 		io.WriteString(httpconn.FlushWriter{To: w}, "message")
 		w.Header().Set(http.TrailerPrefix+"Grpc-Status", argument)
+	case "download":
+		w.Header().Set("Content-Disposition", `filename="a.pdf"`)
 	case "events":
 		w.Header().Set("Content-Type", "text/event-stream")
 	case "stream":

@@ -55,6 +55,7 @@ func TestPopularPagesArePublicAndOutlastTheirContainer(t *testing.T) {
 			front.requestFrom(2, "GET /cron.php")
 		}
 		front.requestFrom(3, "GET /events")
+		front.requestFrom(3, "GET /download")
 		front.requestFrom(3, "GET /status-302")
 		front.requestUnsafely("/private")
 		front.awaitReports()
