@@ -73,7 +73,7 @@ release_bad_commit() {
   local deploy status=0 requests=0 failed=0
   step "releasing a commit that passes its health check, but breaks the first page"
   sed -i 's/count(\*) FROM uploads/count(*) FROM upload/' "$work/uploads/server.ts"
-  commit "Misspell a table's name"
+  commit "Misspell the name of a table"
   await_behind uploads
   show mesh deploy uploads &
   deploy=$!
@@ -88,7 +88,7 @@ release_bad_commit() {
   [ $failed -eq 0 ] || fail "a visitor has seen the bad commit"
   step "reverting that commit"
   examples_git revert --no-commit HEAD
-  commit "Correct the table's name"
+  commit "Correct the name of the table"
   await_behind uploads
   show mesh deploy uploads --soak 0
 }

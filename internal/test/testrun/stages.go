@@ -55,7 +55,7 @@ var stages = []stage{
 	{name: "api", minutes: 3, kind: always, deps: "test", tests: compatTests("^TestReleased")},
 
 	{name: "lab", minutes: 35, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests + "|" + recreateTests + "|" + loopTests}},
-	{name: "loop", minutes: 25, tests: selection{packages: in("./e2e/lab"), run: loopTests}},
+	{name: "loop", minutes: 32, tests: selection{packages: in("./e2e/lab"), run: loopTests}},
 	{name: "ledgers", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: ledgerTests}},
 	{name: "recreate", minutes: 20, tests: selection{packages: in("./e2e/lab"), run: recreateTests}},
 	{name: "cloud", minutes: 8, tests: selection{packages: in("./e2e/lab"), run: cloudTests}},
