@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -185,13 +186,19 @@ func (s *soak) act(ctx context.Context, history control.History) (ended bool) {
 // previousFailsThePages reports whether the previous version fails the pages that account for the failures.
 func (s *soak) previousFailsThePages(ctx context.Context, seen errorrate.Counts, failing []control.FailingPage) bool {
 	counts := map[control.Page]errorrate.Counts{}
+	timeout := s.waits.ProbeTimeout
 	for _, f := range failing {
 		counts[f.Page] = counts[f.Page].Plus(errorrate.Counts{Requests: f.Errors + f.Slow, Errors: f.Errors, Slow: f.Slow})
+		timeout = max(timeout, min(f.SlowLimit, previousTimeout))
 	}
+	pages := slices.DeleteFunc(slices.Collect(maps.Keys(counts)), func(page control.Page) bool {
+		return counts[page].Requests <= 1 || counts[page] == s.explained[page] // a single request may not be safe to repeat
+	})
+	s.askPrevious(ctx, pages, timeout)
 	var shared errorrate.Counts
-	for page, now := range counts {
-		if now.Requests > 1 && now != s.explained[page] && s.previousFails(ctx, page) { // a single request may not be safe to repeat
-			shared = shared.Plus(now.Minus(s.explained[page]))
+	for _, page := range pages {
+		if s.asked[page].fails {
+			shared = shared.Plus(counts[page].Minus(s.explained[page]))
 		}
 	}
 	if !s.rule.Explains(seen, shared) {
@@ -201,22 +208,29 @@ func (s *soak) previousFailsThePages(ctx context.Context, seen errorrate.Counts,
 	return true
 }
 
-// previousFails asks the previous version for a page, at most once in a few seconds. After a release job, a page that has been popular
-// does not count, because the job may have broken it.
-func (s *soak) previousFails(ctx context.Context, page control.Page) bool {
-	if last := s.asked[page]; time.Since(last.at) < askAgainAfter {
-		return last.fails
-	}
-	fails := false
+// askPrevious asks the previous version for those pages whose answers are older than a few seconds. After a release job, a page that
+// has been popular does not count, because the job may have broken it.
+func (s *soak) askPrevious(ctx context.Context, pages []control.Page, timeout time.Duration) {
+	due := slices.DeleteFunc(slices.Clone(pages), func(page control.Page) bool { return time.Since(s.asked[page].at) < askAgainAfter })
+	fails := map[control.Page]bool{}
 	for _, b := range s.trial.Before {
-		if !isServing(b) || b.CopyOf != "" || (s.trial.JobSeconds > 0 && slices.Contains(s.routes.listPages(ctx, b, b), page)) {
+		if !isServing(b) || b.CopyOf != "" {
 			continue
 		}
-		answer, asked := ask.All(ctx, b, []control.Page{page}, s.waits.ProbeTimeout).To(page)
-		fails = fails || (asked && answer.Fails())
+		open := slices.Clone(due)
+		if s.trial.JobSeconds > 0 {
+			popular := s.routes.listPages(ctx, b, b)
+			open = slices.DeleteFunc(open, func(page control.Page) bool { return slices.Contains(popular, page) })
+		}
+		answers := ask.All(ctx, b, open, timeout)
+		for _, page := range open {
+			answer, asked := answers.To(page)
+			fails[page] = fails[page] || (asked && answer.Fails())
+		}
 	}
-	s.asked[page] = askedPage{at: time.Now(), fails: fails}
-	return fails
+	for _, page := range due {
+		s.asked[page] = askedPage{at: time.Now(), fails: fails[page]}
+	}
 }
 
 // mayHaveConvertedData reports whether the new version has a writable mount. A rollback is then the greater risk.

@@ -2,6 +2,7 @@ package host_test
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"testing"
 	"time"
@@ -75,9 +76,15 @@ func TestLongTrialTakesBackWhatOnlyVisitorsSee(t *testing.T) {
 				defer s.openStream()()
 			}
 			before := s.inspectContainer(siteServer)
+			released := time.Now()
 			s.release(c.trial, s.version("new", c.fault))
+			var held int64 // while the container is replaced; they all reach the new version at once
+			if len(s.version("new", c.fault).Mounts) > 0 {
+				s.awaitSoak()
+				held = int64(time.Since(released) / c.interval)
+			}
 			assertContains(t, "cause", s.wantResult("old", errorrate.Worse).cause, "requests failed, against 0 of")
-			wantAtMost(t, stop(), c.limit)
+			wantAtMost(t, stop()-held, c.limit)
 			if c.edit == nil {
 				assertEqual(t, "start of the old container", s.inspectContainer(siteServer).Started, before.Started)
 			}
@@ -290,6 +297,19 @@ func TestLongTrialWaitsForASlowPreviousVersion(t *testing.T) {
 	asSlow.Health.Window = 4
 	s.release(schema.Trial{}, asSlow)
 	s.wantResult("new", "")
+}
+
+func TestLongSlowPreviousVersionExcusesNoFailureInTheSoak(t *testing.T) {
+	t.Parallel()
+	s := newTrialSite(t, nil)
+	s.deploy(s.with(s.version("old", "slow"))...)
+	s.awaitResult()
+	assertEqual(t, "the slow page works", s.send(getHome, net.IPv4(127, 0, 0, 2)), true)
+	s.visitors(twentyASecond, getHome)
+	s.release(firstReplica, s.version("new", ""))
+	s.awaitSoak()
+	s.failShare(20, s.inspectContainer(siteServer).Address)
+	s.wantResult("old", errorrate.Worse)
 }
 
 func TestLongTrialEndsWhileVisitorsAreHeld(t *testing.T) {

@@ -33,7 +33,7 @@ func (a *account) record(o observation, now time.Time) {
 	}
 	if o.IsPage && change.Errors+change.Slow > 0 {
 		page := control.Page{Host: a.id.Route.Host, Path: o.Path}
-		a.history.addFailure(control.FailingPage{Page: page, Errors: change.Errors, Slow: change.Slow})
+		a.history.addFailure(control.FailingPage{Page: page, Errors: change.Errors, Slow: change.Slow, SlowLimit: a.slowLimit(o.Path)})
 	}
 }
 

@@ -114,8 +114,12 @@ func TestFailingPagesBelongToTheirContainer(t *testing.T) {
 		front.requestUnsafely("/status-503")
 		front.awaitReports()
 		back.run("v2", scripted)
-		expect(t, "failing pages", fmt.Sprint(back.history("v1").Failing),
-			"[{{shop.test /status-500} 3 0} {{shop.test /cut-200} 2 0} {{shop.test /sleep-600ms} 0 1}]")
+		var failing []string
+		for _, f := range back.history("v1").Failing {
+			failing = append(failing, fmt.Sprint(f.Page, f.Errors, f.Slow))
+			expect(t, "has the route's slow limit", f.SlowLimit >= slowLimit, true)
+		}
+		expect(t, "failing pages", fmt.Sprint(failing), "[{shop.test /status-500} 3 0 {shop.test /cut-200} 2 0 {shop.test /sleep-600ms} 0 1]")
 		expect(t, "failing pages of the successor", len(back.history("v2").Failing), 0)
 	}, soonSlow)
 }

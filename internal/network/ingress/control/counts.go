@@ -1,5 +1,7 @@
 package control
 
+import "time"
+
 // Counts describes the requests that visitors have sent to a container. A request is in Requests from its start, and later in at
 // most one of Errors, Slow and Missing.
 type Counts struct {
@@ -73,4 +75,6 @@ type FailingPage struct {
 	Page
 	Errors int64 `json:"e,omitempty"`
 	Slow   int64 `json:"s,omitempty"`
+	// SlowLimit is how long a request for the page could wait, at its first failure, before it counted as slow.
+	SlowLimit time.Duration `json:"limit,omitempty"`
 }
