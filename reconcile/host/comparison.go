@@ -100,7 +100,7 @@ func (c *comparison) await(ctx context.Context) error {
 	answers := ask.Answers{}
 	previous := ask.Answers(cloneMap(c.stored))
 	for open := pages; ; open = answers.Unserved(pages) {
-		timeout := c.timeoutAfter(previous)
+		timeout := c.releaseOrShorten(ctx, c.timeoutAfter(previous))
 		maps.Copy(answers, ask.All(ctx, next, open, timeout))
 		if answers.AllWork() {
 			return nil
@@ -132,7 +132,24 @@ func (c *comparison) timeoutAfter(previous ask.Answers) time.Duration {
 	if c.previous.Container == "" {
 		return min(previousTimeout, c.wait.check.startupTimeout())
 	}
-	return min(previous.Timeout(c.waits.ProbeTimeout), 2*previousTimeout)
+	timeout := min(previous.Timeout(c.waits.ProbeTimeout), 2*previousTimeout)
+	if limit := c.errorLimit(); limit > 0 && timeout > limit { // visitors wait
+		return max(limit, timeout/3)
+	}
+	return timeout
+}
+
+// releaseOrShorten gives the held requests to the new container before the ingress would refuse them. Until then, it shortens a timeout
+// that would pass that moment.
+func (c *comparison) releaseOrShorten(ctx context.Context, timeout time.Duration) time.Duration {
+	if c.stored == nil {
+		return timeout
+	}
+	if left := c.waits.HoldRelease - time.Since(c.wait.since); left > 0 {
+		return min(timeout, max(left, c.waits.ProbeTimeout))
+	}
+	c.logIngressError(c.resource.ID, c.routeTo(ctx, c.resource, c.container))
+	return timeout
 }
 
 // givesUp reports whether a container has been worse for too long. While the ingress holds requests, a plain error ends the wait early
@@ -149,10 +166,6 @@ func (c *comparison) givesUp(ctx context.Context, answer ask.Answer, asked time.
 	if limit := c.errorLimit(); limit > 0 && !mayBeStarting {
 		return asked > limit
 	}
-	if age < c.waits.HoldRelease {
-		return false
-	}
-	c.logIngressError(c.resource.ID, c.routeTo(ctx, c.resource, c.container))
 	seen := c.readHistory(ctx, control.Backend{Container: c.container}).Total
 	return c.errorLimit() > 0 && seen.Failed() >= 10 && seen.MostFail()
 }

@@ -48,6 +48,7 @@ func (br *backendRouter) readHistory(ctx context.Context, backends ...control.Ba
 		}
 		for _, response := range br.queryIngress(ctx, control.Request{Op: control.OpHistory, Container: b.Container}) {
 			sum.Total = sum.Total.Plus(response.History.Total)
+			sum.Waiting += response.History.Waiting
 			sum.Seconds = errorrate.Seconds(sum.Seconds).Plus(response.History.Seconds)
 			sum.Popular = append(sum.Popular, response.History.Popular...)
 			sum.Failing = append(sum.Failing, response.History.Failing...)
@@ -69,7 +70,8 @@ func (br *backendRouter) readLoads(ctx context.Context) map[string]control.Load 
 
 // hasVisitors reports whether one of the backends has had a request in about the last ten seconds.
 func (br *backendRouter) hasVisitors(ctx context.Context, backends []control.Backend) bool {
-	return errorrate.Seconds(br.readHistory(ctx, backends...).Seconds).Last(errorrate.RecentLength).Sum().Requests > 0
+	history := br.readHistory(ctx, backends...)
+	return history.Waiting > 0 || errorrate.Seconds(history.Seconds).Last(errorrate.RecentLength).Sum().Requests > 0
 }
 
 // readErrorRates returns each module's recent requests for a report. They are only reported: errors withdraw and restart nothing.

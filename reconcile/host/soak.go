@@ -149,7 +149,7 @@ func (s *soak) act(ctx context.Context, history control.History) (ended bool) {
 	seconds := errorrate.Seconds(history.Seconds).Last(time.Since(s.trial.Discarded))
 	elapsed := time.Since(s.trial.Switched)
 	isOverdue := elapsed >= s.rule.Length+errorrate.MaxProlongation
-	decision := s.rule.Judge(seconds, elapsed)
+	decision := s.rule.Judge(seconds, history.Waiting, elapsed)
 	switch {
 	case decision == errorrate.Continue:
 		return false

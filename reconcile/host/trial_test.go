@@ -312,6 +312,31 @@ func TestLongSlowPreviousVersionExcusesNoFailureInTheSoak(t *testing.T) {
 	s.wantResult("old", errorrate.Worse)
 }
 
+func TestLongSoakOutlastsTheWaitOfASlowRoute(t *testing.T) {
+	t.Parallel()
+	s := newTrialSite(t, nil)
+	s.deploy(s.with(s.version("old", "slow post"))...)
+	s.awaitResult()
+	assertEqual(t, "the slow request works", s.send(postForm, net.IPv4(127, 0, 0, 2)), true)
+	s.visitors(200*time.Millisecond, postForm)
+	s.release(firstReplica, s.version("new", "hanging post"))
+	s.wantResult("old", errorrate.Worse)
+}
+
+func TestLongTrialOfASlowSiteEndsWhileVisitorsAreHeld(t *testing.T) {
+	t.Parallel()
+	s := newTrialSite(t, func(r *schema.Resource) {
+		withDataVolume(r)
+		r.Health.Window = 0
+	})
+	s.deploy(s.with(s.version("old", "slow"))...)
+	s.awaitResult()
+	stop := s.visitors(200*time.Millisecond, getHome)
+	s.release(firstReplica, s.version("new", "hang"))
+	assertContains(t, "cause", s.wantResult("old", "").cause, "still gives no answer")
+	wantAtMost(t, stop(), 0)
+}
+
 func TestLongTrialEndsWhileVisitorsAreHeld(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ fault, healthPath, cause string }{

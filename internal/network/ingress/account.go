@@ -26,7 +26,11 @@ func (a *account) slowLimit(path string) time.Duration {
 }
 
 func (a *account) record(o observation, now time.Time) {
-	change := a.tallyOf(o)
+	if o.Outcome == outcomeSent {
+		a.history.addWaiting(now)
+		return
+	}
+	change := a.countsOf(o)
 	established := a.history.add(change, now)
 	if o.Outcome == outcomeFound {
 		a.profile.addAnswer(o, a.history.serial, established, now)
@@ -37,11 +41,9 @@ func (a *account) record(o observation, now time.Time) {
 	}
 }
 
-// tallyOf returns what an observation adds to the container's counts.
-func (a *account) tallyOf(o observation) (change tally) {
+// countsOf returns what a request's outcome adds to the container's counts.
+func (a *account) countsOf(o observation) (change control.Counts) {
 	switch o.Outcome {
-	case outcomeSent:
-		change.Requests = 1
 	case outcomeFound:
 		change.Found = 1
 	case outcomeSlow:
@@ -63,10 +65,10 @@ func (a *account) tallyOf(o observation) (change tally) {
 		}
 	}
 	if o.WasSlow {
-		return tally{Found: change.Found}
+		return control.Counts{Found: change.Found}
 	}
-	if o.Outcome != outcomeSent && o.Outcome != outcomeCut {
-		change.decided = 1
+	if o.Outcome != outcomeCut {
+		change.Requests = 1
 	}
 	return change
 }

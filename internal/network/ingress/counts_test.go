@@ -61,6 +61,12 @@ func (n *node) awaitTotal(container string, want control.Counts) {
 		func() bool { return total() == want }, func() string { return fmt.Sprintf("%+v", total()) })
 }
 
+func (n *node) awaitWaiting(container string, want int64) {
+	n.t.Helper()
+	testenv.Eventually(n.t, 20*time.Second, fmt.Sprintf("%d requests wait for %s", want, container),
+		func() bool { return n.history(container).Waiting == want })
+}
+
 func (n *node) get(path string, lines ...string) string {
 	conn := n.dial(true)
 	defer conn.Close()
@@ -154,13 +160,15 @@ func neverSlow(c *Config) {
 	c.timeouts.second = time.Hour
 }
 
-func TestRequestCountsFromItsStart(t *testing.T) {
+func TestRequestWaitsUntilItHasAnOutcome(t *testing.T) {
 	t.Parallel()
 	eachPath(t, func(t *testing.T, front, back *node) {
 		back.run("v1", scripted)
 		leave := front.open("/hang")
-		back.awaitTotal("v1", control.Counts{Requests: 1})
+		back.awaitWaiting("v1", 1)
+		back.awaitTotal("v1", control.Counts{})
 		leave()
+		back.awaitWaiting("v1", 0)
 		expectTotal(t, front, back, "v1", control.Counts{Requests: 1})
 	}, neverSlow)
 }
@@ -194,7 +202,8 @@ func TestStoppingARetiredContainerCausesNoError(t *testing.T) {
 		kill, _ := back.run("v1", scripted)
 		front.open("/stream")
 		front.open("/hang")
-		back.awaitTotal("v1", control.Counts{Requests: 2, Found: 1})
+		back.awaitTotal("v1", control.Counts{Requests: 1, Found: 1})
+		back.awaitWaiting("v1", 1)
 		back.run("v2", reply("new"))
 		kill()
 		expectTotal(t, front, back, "v1", control.Counts{Requests: 2, Found: 1})

@@ -94,7 +94,8 @@
 //   - A container's history (history.go) outlasts its routes by an hour. A route's waits and paths (profile.go) outlast its last
 //     container by a day. At most 256 unused ones of each are retained.
 //   - A request is slow after the longest of two seconds, ten times the route's p90, and three times the longest successful wait for
-//     its path. In its first minute, a container sets these only for a route or path that it was the first to answer.
+//     its path. Beyond 30 seconds, twice these times are enough. In its first minute, a container sets them only for a route or path
+//     that it was the first to answer.
 //   - A route retains 256 paths (paths.go), in about 16 KiB and the text of the popular ones. Their counts and waits halve each day.
 //
 // # Request counts for charts

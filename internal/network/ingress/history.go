@@ -24,20 +24,15 @@ type history struct {
 	mu      sync.Mutex
 	start   time.Time // of the first request
 	total   control.Counts
+	waiting int64
 	seconds []second // oldest first, without the empty ones
 	outage  outage   // without the last of seconds
 	failing failingPages
 }
 
-// tally extends the counts by the number of requests whose outcome has become known.
-type tally struct {
-	control.Counts
-	decided int64
-}
-
 type second struct {
 	index int64 // since [history.start]
-	tally
+	control.Counts
 }
 
 func newHistory(second time.Duration) *history {
@@ -46,8 +41,18 @@ func newHistory(second time.Duration) *history {
 
 func (h *history) indexOf(now time.Time) int64 { return int64(now.Sub(h.start) / h.second) }
 
+// addWaiting counts a request that has been sent.
+func (h *history) addWaiting(now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.start.IsZero() {
+		h.start = now
+	}
+	h.waiting++
+}
+
 // add counts a change, and reports whether the container is past its first minute.
-func (h *history) add(change tally, now time.Time) (established bool) {
+func (h *history) add(change control.Counts, now time.Time) (established bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.start.IsZero() {
@@ -58,9 +63,9 @@ func (h *history) add(change tally, now time.Time) (established bool) {
 		change.Found = 0
 	}
 	current := h.advance(h.indexOf(now))
-	current.Counts = current.Plus(change.Counts)
-	current.decided += change.decided
-	h.total = h.total.Plus(change.Counts)
+	current.Counts = current.Plus(change)
+	h.total = h.total.Plus(change)
+	h.waiting = max(0, h.waiting-change.Requests)
 	return current.index >= newSeconds
 }
 
@@ -95,7 +100,7 @@ func (h *history) load() control.Load {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return control.Load{
-		Recent: sumAfter(h.seconds, h.indexOf(time.Now())-recentSeconds).Counts,
+		Recent: sumAfter(h.seconds, h.indexOf(time.Now())-recentSeconds),
 		Outage: h.outage.after(h.seconds).current(),
 	}
 }
@@ -104,7 +109,7 @@ func (h *history) load() control.Load {
 func (h *history) read() control.History {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	response := control.History{Total: h.total, Failing: h.failing.worst()}
+	response := control.History{Total: h.total, Waiting: h.waiting, Failing: h.failing.worst()}
 	now := h.indexOf(time.Now())
 	for _, s := range h.seconds {
 		age := int(now - s.index)
@@ -120,13 +125,12 @@ func (h *history) read() control.History {
 }
 
 // sumAfter adds up the seconds that have a greater index.
-func sumAfter(seconds []second, index int64) (sum tally) {
+func sumAfter(seconds []second, index int64) (sum control.Counts) {
 	for _, s := range slices.Backward(seconds) {
 		if s.index <= index {
 			break
 		}
-		sum.Counts = sum.Plus(s.Counts)
-		sum.decided += s.decided
+		sum = sum.Plus(s.Counts)
 	}
 	return sum
 }

@@ -66,7 +66,7 @@ func TestClientThatLeavesAfterAQuarterOfTheLimitIsSlow(t *testing.T) {
 	eachPath(t, func(t *testing.T, front, back *node) {
 		back.run("v1", scripted)
 		leave := front.open("/hang")
-		back.awaitTotal("v1", control.Counts{Requests: 1})
+		back.awaitWaiting("v1", 1)
 		time.Sleep(limit / 3) // the client's timeout
 		leave()
 		expectTotal(t, front, back, "v1", control.Counts{Requests: 1, Slow: 1})
@@ -110,6 +110,17 @@ func TestKnownLongPollIsNotSlow(t *testing.T) {
 			t.Errorf("limit of another path = %s, want less than the long poll's", limit)
 		}
 	}, soonSlow)
+}
+
+func TestLongWaitRaisesTheLimitLess(t *testing.T) {
+	t.Parallel()
+	for wait, want := range map[time.Duration]time.Duration{5 * time.Second: 30 * time.Second, 50 * time.Second: 100 * time.Second} {
+		var profile routeProfile
+		profile.addAnswer(observation{Path: "/", Wait: wait}, 1, true, time.Now())
+		if limit := profile.toleratedWait("/"); limit < want || limit > want*3/2 { // the usual wait is rounded up
+			t.Errorf("limit after a wait of %s = %s, want about %s", wait, limit, want)
+		}
+	}
 }
 
 func TestUsualWaitRaisesTheLimit(t *testing.T) {

@@ -20,17 +20,17 @@ func (o outage) after(seconds []second) outage {
 		return o
 	}
 	latest := seconds[len(seconds)-1]
-	if latest.decided == 0 && latest.Errors == 0 {
+	if latest.Requests == 0 && latest.Errors == 0 {
 		return o
 	}
-	if !sumAfter(seconds, latest.index-outageWindow).withoutWaiting().MostFail() {
+	if !sumAfter(seconds, latest.index-outageWindow).MostFail() {
 		return outage{}
 	}
 	if o.counts.Requests == 0 {
 		o.first = latest.index
 	}
 	o.last = latest.index
-	o.counts = o.counts.Plus(latest.withoutWaiting())
+	o.counts = o.counts.Plus(latest.Counts)
 	return o
 }
 
@@ -40,10 +40,4 @@ func (o outage) current() control.Counts {
 		return control.Counts{}
 	}
 	return o.counts
-}
-
-// withoutWaiting counts each request at its outcome. On a quiet site, a request that still waits would otherwise end an outage.
-func (t tally) withoutWaiting() control.Counts {
-	t.Requests = t.decided
-	return t.Counts
 }

@@ -7,10 +7,13 @@ import (
 	"github.com/mesh-control/mesh/internal/network/ingress/control"
 )
 
-// A request is slow once it has waited for these multiples of its route's usual wait, and of its path's longest.
+// A request is slow once it has waited for these multiples of its route's usual wait, and of its path's longest. Beyond longWait, which
+// few visitors would sit out, a smaller multiple is enough.
 const (
 	usualWaitFactor   = 10
 	longestWaitFactor = 3
+	longWait          = 30 * time.Second
+	longWaitFactor    = 2
 )
 
 // routeProfile describes the successful responses of a route, from all of its containers.
@@ -52,11 +55,13 @@ func (p *routeProfile) addAnswer(o observation, container uint64, established bo
 func (p *routeProfile) toleratedWait(path string) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	tolerated := usualWaitFactor * p.waits.p90()
+	usual := p.waits.p90()
+	var longest time.Duration
 	if entry := p.paths.find(path); entry != nil {
-		tolerated = max(tolerated, longestWaitFactor*entry.longestWait)
+		longest = entry.longestWait
 	}
-	return tolerated
+	tolerated := max(usualWaitFactor*usual, longestWaitFactor*longest)
+	return min(tolerated, max(longWait, longWaitFactor*max(usual, longest)))
 }
 
 func (p *routeProfile) wasServedByOther(path string, container uint64) bool {

@@ -47,9 +47,17 @@ func baselineOf(earlier Counts, seconds int, before traffic) Counts {
 
 // release judges each second until there is a result.
 func release(before Counts, after traffic) (_ Decision, seen Seconds) {
+	return releaseWithDelay(before, after, 0)
+}
+
+// releaseWithDelay is release for requests whose outcome is known only after some seconds.
+func releaseWithDelay(before Counts, after traffic, delay int) (_ Decision, seen Seconds) {
+	waiting := make(Seconds, delay)
 	for {
-		seen = append(seen, after(len(seen)))
-		decision := Soak{Length: soakLength, Before: before}.Judge(seen, time.Duration(len(seen))*time.Second)
+		waiting = append(waiting, after(len(seen)))
+		seen = append(seen, waiting[0])
+		waiting = waiting[1:]
+		decision := Soak{Length: soakLength, Before: before}.Judge(seen, waiting.Sum().Requests, time.Duration(len(seen))*time.Second)
 		if decision == Pass || decision == Fail {
 			return decision, seen
 		}
@@ -73,6 +81,7 @@ func TestSoakDecision(t *testing.T) {
 		"all hang":                        {good, always(Counts{Requests: 20}).then(2, always(Counts{Requests: 20, Slow: 20})), Fail, 7},
 		"all pages are missing":           {good, always(Counts{Requests: 20, Missing: 20}), Fail, 4},
 		"all fail, after 70% did":         {steady(20, 0.7), steady(20, 1), Fail, 4},
+		"all fail, after a late answer":   {always(Counts{Requests: 1, Slow: 1, Found: 1}).then(1, steady(0, 0)), steady(20, 1), Fail, 4},
 		"most assets are missing":         {good, always(Counts{Requests: 20, Missing: 17, Found: 3}), Pass, 10},
 		"a third are long polls":          {good, always(Counts{Requests: 21, Slow: 7, Found: 14}), Pass, 10},
 		"a scanner":                       {good, always(Counts{Requests: 500}), Pass, 10},
@@ -87,6 +96,37 @@ func TestSoakDecision(t *testing.T) {
 				t.Errorf("decision = %d after %d s, want %d within %d s", decision, len(seen), c.want, c.within)
 			}
 		})
+	}
+}
+
+func TestSoakWaitsForTheOutcomeOfMostRequests(t *testing.T) {
+	hangs := always(Counts{Requests: 3, Slow: 3})
+	for name, c := range map[string]struct {
+		after         traffic
+		delay, within int // seconds
+		want          Decision
+	}{
+		"a hang where 50 seconds were usual": {hangs, 100, 106, Fail},
+		"the only request hangs":             {always(Counts{Requests: 1, Slow: 1}).then(1, steady(0, 0)), 30, 70, Fail},
+		"pages take two seconds":             {steady(20, 0), 2, 10, Pass},
+		"long polls of 25 seconds":           {steady(2, 0), 25, 50, Pass},
+		"long polls of five minutes":         {steady(2, 0), 300, 190, Pass},
+	} {
+		t.Run(name, func(t *testing.T) {
+			decision, seen := releaseWithDelay(Counts{Requests: 100, Found: 100}, c.after, c.delay)
+			if decision != c.want || len(seen) > c.within {
+				t.Errorf("decision = %d after %d s, want %d within %d s", decision, len(seen), c.want, c.within)
+			}
+		})
+	}
+}
+
+func TestSoakCountsSlowRequestsAmongThoseThatMayHang(t *testing.T) {
+	seen := Seconds{{Requests: 200, Slow: 40, Found: 160}}
+	for waiting, want := range map[int64]Decision{100: Pass, 160: Prolong} {
+		if got := (Soak{Length: soakLength}).Judge(seen, waiting, 40*time.Second); got != want {
+			t.Errorf("decision with %d waiting = %d, want %d", waiting, got, want)
+		}
 	}
 }
 

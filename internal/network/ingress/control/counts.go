@@ -2,8 +2,8 @@ package control
 
 import "time"
 
-// Counts describes the requests that visitors have sent to a container. A request is in Requests from its start, and later in at
-// most one of Errors, Slow and Missing.
+// Counts describes the requests that visitors have sent to a container. A request is in Requests once its outcome is known, and in
+// at most one of Errors, Slow and Missing. A slow one that is answered after all is in Found too.
 type Counts struct {
 	Requests int64 `json:"n,omitempty"`
 	// Errors counts a status of 500 or more, no valid response, a body that the application cuts off, and a gRPC server fault.
@@ -56,6 +56,8 @@ const HistorySeconds = 120
 type History struct {
 	// Total covers the time since this process first sent the container a request.
 	Total Counts `json:"total,omitzero"`
+	// Waiting counts the requests whose outcome is not known yet.
+	Waiting int64 `json:"waiting,omitempty"`
 	// Seconds has an entry for each of the last seconds, oldest first. The last is the current one. Leading empty ones are omitted.
 	Seconds []Counts `json:"seconds,omitempty"`
 	// Popular lists the up to ten pages that the container's routes have answered most often with 200, to at least three addresses.

@@ -35,9 +35,9 @@ func serveFaults() {
 			strings.HasSuffix(string(marker), "1"), fault == "one page" && r.URL.Path == "/page/0",
 			fault == "500", fault == "post" && isWrite, fault == "warm-up" && !isWarm, fault == "post warm-up" && isWrite && !isWarm:
 			w.WriteHeader(http.StatusInternalServerError)
-		case fault == "slow":
+		case fault == "slow", fault == "slow post" && isWrite:
 			time.Sleep(5 * time.Second)
-		case fault == "hang":
+		case fault == "hang", fault == "hanging post" && isWrite:
 			<-r.Context().Done()
 		case fault == "cut":
 			w.Header().Set("Content-Length", "100")
