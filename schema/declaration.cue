@@ -15,7 +15,7 @@ package schema
 	daemon?: {[string]: _}
 	signature?: #Base64
 	retries?: {[string]: #Count}
-	trials?: {[string]: {generation!: #Count, seconds?: number, jobSeconds?: #Count}}
+	trials?: {[string]: {generation!: #Count, seconds?: number, asksOnly?: bool, jobSeconds?: #Count}}
 }
 
 #HostSection: {

@@ -31,6 +31,8 @@ type Trial struct {
 	Generation int64 `json:"generation"` // of the declaration that first had it
 	// Seconds is the length of the soak. With 0, a replica is watched only briefly, and only if it has visitors.
 	Seconds float64 `json:"seconds,omitzero"`
+	// AsksOnly leaves out the soak, also with visitors.
+	AsksOnly bool `json:"asksOnly,omitzero"`
 	// JobSeconds is how long ago the release's first job started, or 0 if it has none.
 	JobSeconds int64 `json:"jobSeconds,omitzero"`
 }

@@ -109,7 +109,8 @@ func (u *moduleUpdate) startSoak(ctx context.Context) {
 		return
 	}
 	u.trial.Phase = trialSoaking
-	if u.trial.Seconds == 0 && !u.routes.hasVisitors(ctx, slices.Concat(u.trial.Before, u.routes.servingBackends(u.module))) {
+	backends := slices.Concat(u.trial.Before, u.routes.servingBackends(u.module))
+	if u.trial.AsksOnly || (u.trial.Seconds == 0 && !u.routes.hasVisitors(ctx, backends)) {
 		u.trial.Phase = trialDecided
 	}
 	u.node.updateTrial(u.module, u.trial.Attempt, func(t *trial) {

@@ -151,6 +151,14 @@ func TestLongTrialIgnoresAPageThatFailsInBothVersions(t *testing.T) {
 	wantAtMost(t, stop(), 0)
 }
 
+func TestLongTrialThatOnlyAsksHasNoSoak(t *testing.T) {
+	t.Parallel()
+	s := newTrialSite(t, nil)
+	s.visitors(twentyASecond, getHome)
+	s.release(schema.Trial{AsksOnly: true}, s.version("new", ""))
+	assertEqual(t, "watched requests", s.wantResult("new", "").Seen, errorrate.Counts{})
+}
+
 func TestLongTrialKeepsAPartialFix(t *testing.T) {
 	t.Parallel()
 	s := newTrialSite(t, nil)

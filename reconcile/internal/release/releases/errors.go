@@ -18,7 +18,7 @@ func (r *runner) trialOf(s step) (schema.Trial, bool) {
 	if !isReplica || !r.Soak.JudgesErrors || r.StopsOrStarts || slices.Contains(schema.UpgradeModules, s.Module) {
 		return schema.Trial{}, false
 	}
-	trial := schema.Trial{Seconds: s.SoakSeconds}
+	trial := schema.Trial{Seconds: s.SoakSeconds, AsksOnly: r.Soak.AsksOnly}
 	if !r.JobStarted.IsZero() {
 		trial.JobSeconds = 1 + int64(r.now.Sub(r.JobStarted).Seconds())
 	}
@@ -36,7 +36,7 @@ func trialStatus(s step, last *replicas.Node) errorrate.Status {
 // noteVerdict records how the host has judged the requests of a replica. It fails the step if the host has found the version worse.
 func (r *runner) noteVerdict(s *step, last *replicas.Node) {
 	status := trialStatus(*s, last)
-	if status.Generation > 0 {
+	if status.Generation > 0 && !r.Soak.AsksOnly {
 		s.Requests = &api.RequestCounts{Total: status.Seen.Requests + status.SinceJob.Requests, Errors: status.Seen.Failed() + status.SinceJob.Failed()}
 		s.Message = s.Requests.String()
 	}

@@ -25,6 +25,8 @@ type soakRule struct {
 	// Duration is how long the first replica must stay ready.
 	Duration     time.Duration `json:"duration,omitzero"`
 	JudgesErrors bool          `json:"judgesErrors,omitempty"`
+	// AsksOnly is set if the module runs no code of its own, so that nothing can fail once its pages have been compared.
+	AsksOnly bool `json:"asksOnly,omitempty"`
 }
 
 // chooseSoak returns the rule for a planned release.
@@ -45,7 +47,8 @@ func (r *runner) chooseSoak(ctx context.Context, q extension.Queryer) (soakRule,
 	}
 	rule := soakRule{JudgesErrors: duration > 0}
 	mayFailLater := func(resource schema.Resource) bool { return isProcess(resource) && !isStaticSite(resource, manifest) }
-	if slices.ContainsFunc(state.ResourcesOf(r.Module), mayFailLater) && !r.Part.Soaked {
+	rule.AsksOnly = !slices.ContainsFunc(state.ResourcesOf(r.Module), mayFailLater)
+	if !rule.AsksOnly && !r.Part.Soaked {
 		rule.Duration = duration
 	}
 	return rule, nil

@@ -105,6 +105,27 @@ func TestReleaseWaitsForTheVerdictOfTheLastReplica(t *testing.T) {
 	}
 }
 
+func TestStaticSiteIsAskedButNotWatched(t *testing.T) {
+	l := newPushLab(t)
+	l.reportErrors(map[string]errorrate.Status{"2": {}})
+	l.build("blog", "2", func(m *schema.Manifest) {
+		m.Soak = new(60)
+		_, image, _ := strings.Cut(m.Resources[0].Image, "@")
+		for name, artifact := range m.Artifacts {
+			artifact.Image = image
+			artifact.Server = image
+			m.Artifacts[name] = artifact
+		}
+	})
+	r := l.serve(l.deploy("blog"), api.ReleaseSucceeded)
+	if trial := l.lastPushed("n3").Trials["blog"]; !trial.AsksOnly || trial.Seconds != 0 {
+		t.Errorf("trial = %+v, want one that only asks", trial)
+	}
+	if strings.Contains(r.Message, "request") {
+		t.Errorf("message = %q, want no count of requests", r.Message)
+	}
+}
+
 func TestOnlyALaterReportEndsTheSoakEvenAcrossARestart(t *testing.T) {
 	l := newPushLab(t)
 	l.build("blog", "2")
