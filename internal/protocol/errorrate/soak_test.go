@@ -64,7 +64,7 @@ func releaseWithDelay(before Counts, after traffic, delay int) (_ Decision, seen
 	}
 }
 
-func TestSoakDecision(t *testing.T) {
+func TestJudge(t *testing.T) {
 	good := steady(20, 0)
 	for name, c := range map[string]struct {
 		before, after traffic
@@ -99,7 +99,7 @@ func TestSoakDecision(t *testing.T) {
 	}
 }
 
-func TestSoakWaitsForTheOutcomeOfMostRequests(t *testing.T) {
+func TestJudgeWaitsForTheOutcomeOfMostRequests(t *testing.T) {
 	hangs := always(Counts{Requests: 3, Slow: 3})
 	for name, c := range map[string]struct {
 		after         traffic
@@ -121,7 +121,7 @@ func TestSoakWaitsForTheOutcomeOfMostRequests(t *testing.T) {
 	}
 }
 
-func TestSoakCountsSlowRequestsAmongThoseThatMayHang(t *testing.T) {
+func TestJudgeCountsSlowRequestsAmongThoseThatMayHang(t *testing.T) {
 	seen := Seconds{{Requests: 200, Slow: 40, Found: 160}}
 	for waiting, want := range map[int64]Decision{100: Pass, 160: Prolong} {
 		if got := (Soak{Length: soakLength}).Judge(seen, waiting, 40*time.Second); got != want {
