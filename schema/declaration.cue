@@ -15,7 +15,14 @@ package schema
 	daemon?: {[string]: _}
 	signature?: #Base64
 	retries?: {[string]: #Count}
-	trials?: {[string]: {generation!: #Count, seconds?: number, asksOnly?: bool, jobSeconds?: #Count}}
+	trials?: {[string]: #Trial}
+}
+
+#Trial: {
+	generation!: #Count
+	seconds?:    number
+	asksOnly?:   bool
+	jobSeconds?: #Count
 }
 
 #HostSection: {

@@ -3,6 +3,7 @@ package errorrate
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
@@ -52,7 +53,7 @@ func release(before Counts, after traffic) (_ Decision, seen Seconds) {
 
 // releaseWithDelay is release for requests whose outcome is known only after some seconds.
 func releaseWithDelay(before Counts, after traffic, delay int) (_ Decision, seen Seconds) {
-	waiting := make(Seconds, delay)
+	waiting := slices.Repeat(Seconds{{}}, delay)
 	for {
 		waiting = append(waiting, after(len(seen)))
 		seen = append(seen, waiting[0])
