@@ -205,7 +205,10 @@ func TestConditionThatTheTableLacksClosesTheRoute(t *testing.T) {
 // expectNoErrors checks that a module has no failed request, neither for its release nor in the metrics.
 func (n *node) expectNoErrors(module string) {
 	n.t.Helper()
-	for _, b := range n.server.inputs.backends {
+	n.server.inputs.mu.Lock() // the server reloads its backends in the background
+	backends := n.server.inputs.backends
+	n.server.inputs.mu.Unlock()
+	for _, b := range backends {
 		if strings.HasPrefix(b.ID, module+"/") {
 			expect(n.t, "errors of "+b.ID, n.history(b.historyID).Total.Errors, 0)
 		}
