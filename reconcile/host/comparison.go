@@ -159,15 +159,16 @@ func (c *comparison) givesUp(ctx context.Context, answer ask.Answer, asked time.
 	if age > c.wait.check.startupTimeout() {
 		return true
 	}
-	if c.stored == nil {
+	limit := c.errorLimit()
+	if limit == 0 {
 		return false
 	}
 	mayBeStarting := answer.Status == http.StatusServiceUnavailable || (answer.Status == 0 && !hasProbe(c.wait.check.Health))
-	if limit := c.errorLimit(); limit > 0 && !mayBeStarting {
+	if !mayBeStarting {
 		return asked > limit
 	}
 	seen := c.readHistory(ctx, control.Backend{Container: c.container}).Total
-	return c.errorLimit() > 0 && seen.Failed() >= 10 && seen.MostFail()
+	return seen.Failed() >= 10 && seen.MostFail()
 }
 
 // errorLimit returns how long the new container may answer with a plain error while visitors wait, or 0 if only its window applies.

@@ -68,7 +68,7 @@ func (br *backendRouter) readLoads(ctx context.Context) map[string]control.Load 
 	return loads
 }
 
-// hasVisitors reports whether one of the backends has had a request in about the last ten seconds.
+// hasVisitors reports whether one of the backends has a request, or has had one in about the last ten seconds.
 func (br *backendRouter) hasVisitors(ctx context.Context, backends []control.Backend) bool {
 	history := br.readHistory(ctx, backends...)
 	return history.Waiting > 0 || errorrate.Seconds(history.Seconds).Last(errorrate.RecentLength).Sum().Requests > 0

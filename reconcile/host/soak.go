@@ -212,6 +212,9 @@ func (s *soak) previousFailsThePages(ctx context.Context, seen errorrate.Counts,
 // has been popular does not count, because the job may have broken it.
 func (s *soak) askPrevious(ctx context.Context, pages []control.Page, timeout time.Duration) {
 	due := slices.DeleteFunc(slices.Clone(pages), func(page control.Page) bool { return time.Since(s.asked[page].at) < askAgainAfter })
+	if len(due) == 0 {
+		return
+	}
 	fails := map[control.Page]bool{}
 	for _, b := range s.trial.Before {
 		if !isServing(b) || b.CopyOf != "" {

@@ -165,7 +165,7 @@ func TestLongTrialKeepsAPartialFix(t *testing.T) {
 	s.visitors(twentyASecond, getHome)
 	time.Sleep(10 * time.Second) // good requests, with which the fix must not be compared
 	s.failShare(18, s.inspectContainer(siteServer).Address)
-	time.Sleep(4 * time.Second)
+	time.Sleep(4 * time.Second) // the failures that the fix is compared with
 	s.release(firstReplica, s.version("new", "45%"))
 	if r := s.wantResult("new", errorrate.Shared); !r.Previous.MostFail() {
 		t.Errorf("previous = %+v, want the last seconds", r.Previous)
@@ -178,7 +178,7 @@ func TestLongTrialReturnsToTheNewVersionAfterAJob(t *testing.T) {
 	s.visitors(twentyASecond, postForm)
 	time.Sleep(3 * time.Second) // requests before the job
 	s.failShare(20, s.inspectContainer(siteServer).Address)
-	time.Sleep(time.Second)
+	time.Sleep(time.Second) // failures since the job
 	s.release(schema.Trial{Seconds: 10, JobSeconds: 1}, s.version("new", "post warm-up"))
 	if r := s.awaitResult(); r.outcome != host.OutcomeApplied || r.Verdict == errorrate.Worse || r.Verdict == errorrate.Returned {
 		t.Errorf("result = %+v, want the new version to stay", r)

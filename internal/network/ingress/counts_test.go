@@ -113,7 +113,7 @@ func scripted(w http.ResponseWriter, r *http.Request) {
 	case "hang":
 		<-r.Context().Done()
 	case "sleep":
-		time.Sleep(must(time.ParseDuration(argument)))
+		time.Sleep(must(time.ParseDuration(argument))) // a slow application
 	}
 }
 

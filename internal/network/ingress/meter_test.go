@@ -18,6 +18,7 @@ func soonSlow(c *Config) {
 	c.timeouts.second = time.Hour
 }
 
+// sleepFor returns a slow application.
 func sleepFor(d time.Duration) http.HandlerFunc {
 	return func(http.ResponseWriter, *http.Request) { time.Sleep(d) }
 }
@@ -145,7 +146,7 @@ func TestNewContainerChangesNoLimitInItsFirstMinute(t *testing.T) {
 		front.getMany(5, "/")
 		expect(t, "limit in the first minute", back.limitOf("/"), before)
 
-		time.Sleep(newSeconds * second)
+		time.Sleep(newSeconds * second) // the first minute, shortened
 		front.getMany(5, "/")
 		if limit := back.limitOf("/other"); limit < usualWaitFactor*slowLimit {
 			t.Errorf("limit after the first minute = %s, want at least %s", limit, usualWaitFactor*slowLimit)

@@ -165,7 +165,7 @@ func TestFormerlyPopularPageGivesWay(t *testing.T) {
 		s := newStatistics(defaultTimeouts)
 		a := trackContainer(s, "v1")
 		recordViews(a, "/old", 200)
-		time.Sleep(7 * 24 * time.Hour)
+		time.Sleep(7 * 24 * time.Hour) // on the fake clock, for the views to decay
 		recordViews(a, "/new", 3)
 		expect(t, "popular pages", popularPaths(s.readHistory("v1")), "/new /old")
 	})
