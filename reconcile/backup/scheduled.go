@@ -14,10 +14,10 @@ import (
 	"github.com/mesh-control/mesh/registry"
 )
 
-// PrepareFor returns the file of [api.BackupWrite], encrypted to the given public key. A backup target keeps its key when the
-// mesh's is replaced, and a recovery must need only one.
+// PrepareFor returns the content of [api.BackupWrite] as a split backup, encrypted to the given public key. A backup target keeps
+// its key when the mesh's is replaced, and a recovery must need only one.
 func (b *Backup) PrepareFor(ctx context.Context, c *extension.Context, by, recipient string) (api.File, error) {
-	return b.prepareBackup(ctx, c, request{by: by, recipient: recipient})
+	return b.prepareBackup(ctx, c, request{by: by, recipient: recipient, forTarget: true})
 }
 
 // WriteImages writes the imported images, and each module's newest, deployed, pinned and rollback versions, as a tar archive. It is

@@ -67,6 +67,7 @@ type request struct {
 	by            string // the operator
 	recipient     string // the public key to encrypt it to
 	includeImages bool
+	forTarget     bool // write a split backup
 }
 
 // prepareForCurrentKey is like prepareBackup, with the mesh's recovery key as the recipient.
@@ -138,7 +139,11 @@ func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Wr
 	}
 	defer store.Close()
 	now := c.Clock.Now()
-	file, err := archive.Create(w, in.recipient, now)
+	create := archive.Create
+	if in.forTarget {
+		create = archive.CreateSplit
+	}
+	file, err := create(w, in.recipient, now)
 	if err != nil {
 		return err
 	}
@@ -164,6 +169,9 @@ func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Wr
 		}
 		return dumpTables(ctx, tx, file, false)
 	})
+	if err == nil {
+		err = file.EndSecrets()
+	}
 	if err == nil {
 		err = writeArtifacts(ctx, store, file, summary, in.includeImages)
 	}

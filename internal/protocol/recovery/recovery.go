@@ -13,7 +13,7 @@ const Run = "recovery"
 
 // The names of the parts of the mesh's own backup. Earlier releases wrote only PartState.
 const (
-	PartState        = "state"        // the file that mesh backup -o writes
+	PartState        = "state"        // the content of mesh backup -o; archive.Join turns it into that file
 	PartImages       = "images"       // an archive of registry content, which restic can deduplicate
 	PartRepositories = "repositories" // the directory [Repositories]
 	PartCredentials  = "credentials"  // the file [CatalogueKey], in an archive that is encrypted to the recovery key

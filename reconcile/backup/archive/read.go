@@ -69,6 +69,9 @@ func (r *Reader) Next() (name string, size int64, err error) {
 		return header.Name, header.Size, nil
 	}
 	header, err := r.entries.Next()
+	if r.decompressor == nil && errors.Is(err, io.EOF) { // the outer stream of a split backup
+		return "", 0, io.EOF
+	}
 	if errors.Is(err, io.EOF) && r.plain.readErr == nil {
 		if _, err := io.Copy(io.Discard, r.decompressor); err != nil {
 			return "", 0, r.classifyError(err)

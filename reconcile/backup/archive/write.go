@@ -26,6 +26,7 @@ type Writer struct {
 	entries    *tar.Writer
 	modTime    time.Time
 	contents   *Contents
+	split      *Parts // receives the encrypted bytes of a split backup
 }
 
 // Create returns a Writer that encrypts a backup to the given public recovery key ("age1…").
@@ -116,6 +117,13 @@ func (p *Parts) Close() error {
 
 // Close finishes the backup. Without it, readers report the file as truncated.
 func (a *Writer) Close() error {
+	if a.split != nil {
+		return a.entries.Close()
+	}
+	return a.endEncryption()
+}
+
+func (a *Writer) endEncryption() error {
 	if err := a.entries.Close(); err != nil {
 		return fmt.Errorf("close the backup's tar stream: %w", err)
 	}
