@@ -46,10 +46,21 @@ func backupCommand(a *cli.App) *cobra.Command {
 	command.Flags().StringVarP(&to, "output", "o", "", "backup file to write; use - for standard output")
 	command.Flags().BoolVar(&images, "images", false,
 		"also back up the images of deployed and pinned modules, and the imported images listed by 'mesh registry mappings'")
-	command.AddCommand(backupKeyCommand(a), backupVerifyCommand(a), backupListCommand(a), backupTargetCommand(a), backupScheduleCommand(a),
-		backupStatusCommand(a), backupRunCommand(a), backupTrialCommand(a), backupCancelCommand(a), backupRestoreCommand(a), backupAdoptCommand(a),
-		backupEraseCommand(a), backupFetchCommand(a), backupPasswordCommand(a))
+	addGroup(command, "Set up a target, and check its backups",
+		backupKeyCommand(a), backupTargetCommand(a), backupScheduleCommand(a), backupStatusCommand(a), backupRunCommand(a), backupTrialCommand(a))
+	addGroup(command, "Restore or erase a module's data",
+		backupListCommand(a), backupRestoreCommand(a), backupCancelCommand(a), backupAdoptCommand(a), backupEraseCommand(a))
+	addGroup(command, "Without a running mesh", backupPasswordCommand(a), backupFetchCommand(a), backupVerifyCommand(a))
 	return command
+}
+
+// addGroup adds subcommands under a title of the help.
+func addGroup(parent *cobra.Command, title string, commands ...*cobra.Command) {
+	parent.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+	for _, command := range commands {
+		command.GroupID = title
+		parent.AddCommand(command)
+	}
 }
 
 func backUp(ctx context.Context, a *cli.App, client *apiclient.Client, to string, images bool) error {
