@@ -35,6 +35,7 @@ var Findings = Group{
 		{"release.servers", "a database or the broker has an earlier major version than the release, and gets no fixes", "mesh-genesis upgrade-servers"},
 		{"backup.old", "the mesh's last backup is over eight days old; a mesh without any backup gets no warning", "mesh backup -o FILE"},
 		{"backup.failed", "a module's last backup failed; the message has the cause", "mesh backup run MODULE"},
+		{"backup.first", "a module's data has no backup yet; the first follows within five minutes", "mesh backup run MODULE"},
 		{"backup.missed", "a backup has not started ten minutes after its time, or has been running for six hours", "mesh backup status"},
 		{"backup.uncovered", "a volume or database of a module's last backup still exists, but the deployed version leaves it out", "mesh history MODULE"},
 		{"backup.unrestorable", "a trial could not restore a module's newest backup, or found it damaged", "repair the cause, then mesh backup run MODULE and mesh backup trial MODULE"},

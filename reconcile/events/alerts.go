@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -84,6 +85,9 @@ func classify(event api.Event) alert {
 			return alert{alertRepeat, "data " + data["kind"], event.Type}
 		}
 	case "backup.succeeded":
+		if data["kind"] == recovery.Run {
+			return alert{alertAlways, "data " + data["kind"], ""}
+		}
 		return alert{alertEnd, "data " + data["kind"], ""}
 	case "job.failed":
 		// A release reports its own job, and an operator sees the run that they start or cancel.

@@ -119,6 +119,9 @@ func TestAlertsReportEachProblemAndItsEndOnce(t *testing.T) {
 	expect("🟢 Module shop has recovered", "🟢 Node n2 is reporting again", "🟢 Node n1 has enough disk space again", "🟢 A new version of shop was built",
 		"🟢 Job mail of shop succeeded", "🟢 A backup of shop was written", "🟢 A certificate was issued for a")
 
+	m.deliver("backup.succeeded module/_mesh kind=recovery by=anna")
+	expect("🟢 The mesh was recovered by anna")
+
 	// A finding has no event of its own, and counts once it has lasted.
 	m.exec(`INSERT INTO mesh.webhook_deliveries (webhook, event, subject, body, dead) SELECT id, '', '', '{}', true FROM mesh.webhooks`)
 	check := func(want ...string) {

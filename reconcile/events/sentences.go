@@ -33,6 +33,9 @@ var sentences = map[string]string{
 	"backup.succeeded kind=move":    "The data of {@} was moved[ by {by}]",
 	"backup.succeeded kind=restore": "The data of {@} was restored[ from backup {backup}][ by {by}]",
 
+	"backup.failed kind=recovery":    "The recovery of the mesh is incomplete",
+	"backup.succeeded kind=recovery": "The mesh was recovered[ by {by}]",
+
 	"batch.approved":      "Batch {@} was approved",
 	"batch.cancelled":     "Batch {@} was cancelled",
 	"batch.created":       "Batch {@} was submitted for approval[ by {by}]",

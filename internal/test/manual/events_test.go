@@ -31,7 +31,7 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 		"A run fails, times out, is cancelled or has an unknown outcome."},
 	{"job.skipped", "module/NAME", "job run node trigger state message", "A scheduled job is due while it is still running."},
 	{"backup.succeeded", "module/NAME", "run kind backup by message",
-		"A backup, trial, restore or move of a module's data succeeds. The mesh's own backup has the name `_mesh`."},
+		"A backup, trial, restore or move of a module's data succeeds. The mesh's own backup and its recovery have the name `_mesh`."},
 	{"backup.failed", "module/NAME", "run kind backup by message dataInPlace cancelledBy",
 		"A backup, restore or move fails or is cancelled, or a trial finds a fault. With `dataInPlace`, it has taken effect, and must not be repeated."},
 	{"backup.skipped", "module/NAME", "run kind backup by message", "A trial restore finds no fault, but cannot check the whole backup."},

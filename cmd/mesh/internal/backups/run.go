@@ -81,7 +81,7 @@ func RunBackups(ctx context.Context, a *cli.App, client *apiclient.Client, in ap
 	}
 	err = a.PrintResult(out, func() {
 		for _, run := range out.Runs {
-			if run.State == api.RunSucceeded {
+			if run.State == api.RunSucceeded && run.Backup != "" { // a module without data gets none
 				printWrittenBackup(a, run)
 			}
 		}

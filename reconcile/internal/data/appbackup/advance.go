@@ -149,6 +149,10 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	}
 	switch r.Kind {
 	case api.RunBackup:
+		if r.hasFoundNoData() {
+			r.Backup = ""
+			return nil
+		}
 		if err := r.finishPoint(ctx, tx); err != nil {
 			return err
 		}
@@ -228,11 +232,10 @@ func (r runner) finishChange(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	advice := slices.Clip(r.Notes)
-	if slices.Contains(stopped, r.Module) {
-		advice = append(advice, r.stoppedAdvice(len(missing) > 0))
+	if slices.Contains(stopped, r.Module) && !r.Recovers {
+		r.Advice = r.stoppedAdvice(len(missing) > 0)
 	}
-	r.addToMessage(advice)
+	r.addToMessage(append(slices.Clip(r.Notes), r.Advice))
 	return moduledata.Release(ctx, tx, r.ID)
 }
 

@@ -70,6 +70,8 @@ func Extension(config Config) extension.Extension {
 			{Name: workRecover, ShardBy: extension.ShardNone, Run: s.advanceRecovery},
 			{Name: workTrials, ShardBy: extension.ShardNone, Run: startDueTrial, Periodic: []extension.Periodic{{Key: "all", Every: 5 * time.Minute}}},
 			{Name: workPoints, ShardBy: extension.ShardNone, Run: schedulePoints, Periodic: []extension.Periodic{{Key: "all", Every: pointCheckInterval}}},
+			{Name: workChanges, ShardBy: extension.ShardNone, Run: followChanges, Periodic: []extension.Periodic{{Key: "all", Every: changeInterval}}},
+			{Name: workNewData, ShardBy: extension.ShardNone, Run: followNewData, Periodic: []extension.Periodic{{Key: "all", Every: newDataInterval}}},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
 		},
 		StatusHandlers: []extension.StatusHandler{detectConflicts, handleReturn, listWrittenPoints, forgetReportedEvictions, awaitReplacedNode},

@@ -48,7 +48,11 @@ func TestScheduleCoversModulesWithDataAndTheMesh(t *testing.T) {
 		if m.skip(step.after); m.finishAll() != step.want {
 			t.Fatalf("backups at %s = %s, want %s", m.Now(), m.finishAll(), step.want)
 		}
-		m.wantFindings()
+		if len(m.stored["shop"]) == 0 {
+			m.wantFindings(noBackupYet("shop"))
+		} else {
+			m.wantFindings()
+		}
 	}
 	if got, want := api.DescribeParts(m.stored["shop"][0].Parts), "database shop, volume files"; got != want {
 		t.Errorf("parts = %s, want %s", got, want)

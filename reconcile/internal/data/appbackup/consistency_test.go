@@ -96,7 +96,7 @@ func TestDoctorWarnsOfDataWithoutATargetUntilTheOperatorOptsOut(t *testing.T) {
 func TestDoctorWarnsOfANodeThatHasNotReachedADirectoryTarget(t *testing.T) {
 	m := newMesh(t)
 	m.exec(`UPDATE mesh.backup_settings SET location = '/srv/backups', node = 'n1'`)
-	m.wantFindings("backup.directory: shop has data on n2, which has written no backup to the directory /srv/backups")
+	m.wantFindings("backup.directory: shop has data on n2, which has written no backup to the directory /srv/backups", noBackupYet("shop"))
 	m.backUp()
 	m.wantFindings()
 }
@@ -104,6 +104,7 @@ func TestDoctorWarnsOfANodeThatHasNotReachedADirectoryTarget(t *testing.T) {
 func TestDoctorNamesANodeWithDataUntilItHasRestic(t *testing.T) {
 	const warning = "backup.host: n2 has data, but lacks restic, so deploys there can fail for lack of a restore point"
 	m := newMesh(t)
+	m.backUp()
 	setLacksRestic := func(node string, lacks bool) {
 		m.hosts[node].lacksRestic = lacks
 		m.hosts[node].report()

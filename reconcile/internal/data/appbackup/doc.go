@@ -35,6 +35,8 @@
 // migration. So whichever comes second waits, except that a release stops a scheduled backup (give_way.go). After that has happened
 // twice, the backup dumps to the node's disk first (dump_first.go).
 //
+// The mesh's own backup is also due after each change (mesh_changes.go), and so is a module with new data (new_data.go).
+//
 // Without a target, a backup writes a restore point instead, and each module is due an hour after its last (point_schedule.go).
 //
 // # Restore points

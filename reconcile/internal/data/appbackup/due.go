@@ -36,6 +36,12 @@ func markDue(ctx context.Context, tx pgx.Tx, modules []string, start time.Time) 
 INSERT INTO mesh.due_backups (module, start_at) SELECT unnest($1::text[]), $2 ON CONFLICT (module) DO UPDATE SET start_at = $2`, modules, start)
 }
 
+// addDue is like markDue, but does not shorten the delay after a failure.
+func addDue(ctx context.Context, tx pgx.Tx, modules []string, start time.Time) error {
+	return store.Exec(ctx, tx, "store the backups that are due",
+		`INSERT INTO mesh.due_backups (module, start_at) SELECT unnest($1::text[]), $2 ON CONFLICT DO NOTHING`, modules, start)
+}
+
 // markPointsDue sets the time of each module's next restore point, unless it has one or the mesh has a target.
 func markPointsDue(ctx context.Context, tx pgx.Tx, starts map[string]time.Time) error {
 	return store.Exec(ctx, tx, "store the restore points that are due", `

@@ -52,7 +52,7 @@ func TestReleaseStopsTheScheduledBackupWhichStaysDue(t *testing.T) {
 	m.record(application("worker", "2", withJobs))
 	m.release(api.ReleaseIn{Module: "worker"})
 	m.wantLog("n2 restore.commit, n2 backup.save, n3 worker/migrate, n3 start worker")
-	m.wantFindings()
+	m.wantFindings(noBackupYet("shop"))
 
 	// The third attempt dumps to the disk, so a release neither stops it nor waits for its upload.
 	dumped := slices.Clone(m.hosts["n2"].data["database shop"])
@@ -117,7 +117,7 @@ func TestNodeRunsOneScheduledUploadAtATime(t *testing.T) {
 	if got, want := m.uploads(), []string{"n1", "n2"}; !slices.Equal(got, want) {
 		t.Errorf("uploads = %q, want that of the mesh and one database: %q", got, want)
 	}
-	m.wantFindings()
+	m.wantFindings(noBackupYet("app0"), noBackupYet("app1"), noBackupYet("app2"))
 	m.targetSlow = false
 	m.wantBackupsAfter(time.Second, "_mesh=1 app0=1 app1=1 app2=1")
 	if !m.commands[command.BackupSave.Name].Background {

@@ -2,7 +2,6 @@ package appbackup
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -22,10 +21,9 @@ const (
 	scheduleLead = 55 * time.Minute
 )
 
-// backupInterval returns how soon after a backup the hourly schedule writes the next. The mesh's own is large and shares no data with
-// earlier ones, so it waits for a change.
-func backupInterval(last *run, lastPush time.Time) time.Duration {
-	if last.Module == api.MeshBackups && !lastPush.After(last.Started) {
+// backupInterval returns how soon after a backup the hourly schedule writes the next. The mesh's own follows its changes instead.
+func backupInterval(last *run) time.Duration {
+	if last.Module == api.MeshBackups {
 		return maxInterval
 	}
 	pause := time.Duration(last.LongestPause) * time.Millisecond
@@ -38,13 +36,9 @@ func withoutResting(ctx context.Context, q extension.Queryer, modules []string, 
 	if err != nil {
 		return nil, err
 	}
-	var lastPush time.Time
-	if err := q.QueryRow(ctx, `SELECT coalesce(max(pushed_at), 'epoch') FROM mesh.declarations`).Scan(&lastPush); err != nil {
-		return nil, fmt.Errorf("read the time of the last push: %w", err)
-	}
 	resting := map[string]bool{}
 	for _, last := range newest {
-		resting[last.Module] = now.Add(scheduleLead).Before(last.Started.Add(backupInterval(last, lastPush)))
+		resting[last.Module] = now.Add(scheduleLead).Before(last.Started.Add(backupInterval(last)))
 	}
 	return slices.DeleteFunc(modules, func(module string) bool { return resting[module] }), nil
 }

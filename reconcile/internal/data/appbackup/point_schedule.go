@@ -57,7 +57,7 @@ WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = $1 AN
 		return nil, err
 	}
 	for _, last := range newest {
-		if rested := last.Started.Add(backupInterval(last, time.Time{})); rested.After(starts[last.Module]) {
+		if rested := last.Started.Add(backupInterval(last)); rested.After(starts[last.Module]) {
 			starts[last.Module] = rested
 		}
 	}

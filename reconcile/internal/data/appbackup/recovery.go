@@ -164,8 +164,17 @@ func (s *service) advanceRecovery(ctx context.Context, work *extension.Run, _ st
 		if err != nil {
 			return err
 		}
+		wasRunning := state.Status().State == api.RunRunning
 		if again, err = state.Advance(ctx, work.Context, tx, controller, sections); err != nil {
 			return err
+		}
+		if err := forgetLostPoints(ctx, tx, state); err != nil {
+			return err
+		}
+		if wasRunning && state.Status().State != api.RunRunning {
+			if err := work.Events.Publish(ctx, tx, recoveryEvent(state)); err != nil {
+				return err
+			}
 		}
 		return saveRecovery(ctx, tx, state)
 	})

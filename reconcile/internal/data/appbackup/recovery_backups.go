@@ -36,6 +36,7 @@ func (recoveryBackups) StartScan(ctx context.Context, c *extension.MethodContext
 func (b recoveryBackups) StartRestore(ctx context.Context, c *extension.MethodContext, in api.RestoreIn, source api.DataBackup) (api.BackupRun, error) {
 	restore := newRun(c.Context, in.Module, api.RunRestore, c.Caller.Name)
 	restore.Backup = in.Backup
+	restore.Recovers = true
 	restore.Request = &request{RestoreIn: in, Source: &source, NewServers: true}
 	return b.service.startChange(ctx, c, restore)
 }

@@ -127,7 +127,7 @@ func TestRecoveryReturnsDeployedVersionsWithTheirData(t *testing.T) {
 	}
 	m.serving = true
 	m.wantNoLostWrites()
-	m.wantFindings("backup.incomplete: a restore or move has left the files of idle incomplete")
+	m.wantFindings(noBackupYet("unsaved"), "backup.incomplete: a restore or move has left the files of idle incomplete")
 }
 
 func TestRecoveryRestoresOnlyTheNodesThatAreLost(t *testing.T) {

@@ -32,7 +32,12 @@ func (r runner) addRetention(ctx context.Context, tx pgx.Tx, s step, in *command
 		return err
 	}
 	in.Keep = current.Policy.Keep
-	if r.Module == api.MeshBackups { // each is large, and shares no data with the others
+	backups, err := readBackups(ctx, tx, r.Module)
+	if err != nil {
+		return err
+	}
+	if r.Module == api.MeshBackups {
+		in.KeepIDs = lastOfEachHour(backups, *current.Policy.KeepHours)
 		return nil
 	}
 	in.KeepHours = *current.Policy.KeepHours
@@ -42,10 +47,6 @@ func (r runner) addRetention(ctx context.Context, tx pgx.Tx, s step, in *command
 	}
 	for _, e := range emptied {
 		in.KeepIDs = append(in.KeepIDs, e.Backup)
-	}
-	backups, err := readBackups(ctx, tx, r.Module)
-	if err != nil {
-		return err
 	}
 	if id, found := lastConsistent(backups); found {
 		in.KeepIDs = append(in.KeepIDs, id)

@@ -49,6 +49,10 @@ type progress struct {
 	Exposed bool `json:"exposed,omitempty"`
 	// Notes tell the operator about data that may hold writes which the module no longer has.
 	Notes []string `json:"notes,omitempty"`
+	// Advice ends the message of a run that has left its module stopped.
+	Advice string `json:"advice,omitempty"`
+	// Recovers marks the restore of a recovery, which starts the module itself.
+	Recovers bool `json:"recovers,omitempty"`
 	// LeftOut collects [command.BackupOut.LeftOut].
 	LeftOut []string `json:"leftOut,omitempty"`
 	// LocalTo is the node that has found a new target on its own disk.
@@ -219,7 +223,7 @@ func (r *run) inProgressError() error {
 		Code: api.CodeConflict, Message: subject + " is in progress since " + r.Started.UTC().Format(time.RFC3339),
 		Remedy: "wait for it, or run mesh backup cancel " + r.Module,
 	}
-	if r.Kind == api.RunBackup && r.By == scheduleCaller {
+	if r.Kind != api.RunTrial && r.By == scheduleCaller {
 		refusal.Reason = api.ReasonScheduledBackup
 		refusal.Subject = r.Module
 	}
@@ -251,8 +255,8 @@ INSERT INTO mesh.backup_runs (id, module, kind, requested_by, backup, state, mes
 
 func (r *run) save(ctx context.Context, tx pgx.Tx) error {
 	return store.Exec(ctx, tx, "store the progress of backup run "+r.ID, `
-UPDATE mesh.backup_runs SET state = $2, message = $3, progress = $4, ended_at = CASE WHEN $5 THEN mesh.mesh_now() END WHERE id = $1`,
-		r.ID, r.State, r.Message, r.progress, r.State != api.RunRunning)
+UPDATE mesh.backup_runs SET state = $2, message = $3, progress = $4, ended_at = CASE WHEN $5 THEN mesh.mesh_now() END, backup = $6
+WHERE id = $1`, r.ID, r.State, r.Message, r.progress, r.State != api.RunRunning, r.Backup)
 }
 
 func queryRuns(ctx context.Context, q extension.Queryer, clause string, args ...any) ([]*run, error) {

@@ -180,7 +180,7 @@ func (r *run) startIfIdle(ctx context.Context, c *extension.Context, tx pgx.Tx, 
 	if err := p.planBackup(r); err != nil {
 		return err
 	}
-	if !busy.reserve(r.Plan) {
+	if r.Module != api.MeshBackups && !busy.reserve(r.Plan) { // a change must not wait for a long upload
 		return nil
 	}
 	if err := r.dumpFirstIfOverdue(ctx, tx); err != nil {
@@ -222,5 +222,6 @@ func startAll(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, 
 	if len(runs) == 0 && !p.settings.hasTarget() {
 		return nil, errNoTarget
 	}
-	return runs, nil
+	searches, err := p.startSearches(ctx, c, tx, by)
+	return append(runs, searches...), err
 }

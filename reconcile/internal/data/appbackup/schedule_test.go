@@ -31,8 +31,9 @@ func TestNewTargetBacksUpAtOnceAndThenHourly(t *testing.T) {
 
 	m.record(application("shop", "2", withVolume))
 	m.release(api.ReleaseIn{Module: "shop"})
+	m.follow(time.Minute, "_mesh=2 shop=2")
 	m.wantBackupsAfter(m.untilNextBackup(), "_mesh=2 shop=3")
-	m.wantBackupsAfter(23*time.Hour, "_mesh=2 shop=4")
+	m.wantBackupsAfter(22*time.Hour, "_mesh=2 shop=4")
 	m.wantBackupsAfter(m.untilNextBackup(), "_mesh=3 shop=5")
 	m.wantFindings()
 
@@ -102,7 +103,7 @@ func TestCostlyBackupsGoLessOften(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			last := &run{LongestPause: c.pause.Milliseconds()}
 			last.Ended = last.Started.Add(c.duration)
-			if got := backupInterval(last, time.Time{}); got != c.want {
+			if got := backupInterval(last); got != c.want {
 				t.Errorf("interval = %s, want %s", got, c.want)
 			}
 		})

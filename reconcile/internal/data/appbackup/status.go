@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -16,6 +17,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // Delays after its scheduled time at which a backup counts as missed.
@@ -86,7 +88,14 @@ WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = ANY($
 	if err != nil {
 		return nil, err
 	}
+	stopped, err := inventory.Stopped(ctx, p.q)
+	if err != nil {
+		return nil, err
+	}
 	for _, r := range last {
+		if !slices.Contains(stopped, r.Module) {
+			r.Message = strings.TrimSuffix(strings.TrimSuffix(r.Message, r.Advice), "; ")
+		}
 		if m, ok := byModule[r.Module]; ok {
 			m.LastRun = new(r.status())
 			byModule[r.Module] = m
@@ -199,6 +208,8 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 		case due != nil:
 			warn("backup.missed", fmt.Sprintf("%s has missed the backup that was due at %s", displayName(m.Module), due.UTC().Format(time.RFC3339)),
 				"mesh backup status; mesh backup run "+m.Module)
+		case m.Module != api.MeshBackups && m.Count == 0:
+			findings = append(findings, noBackupFinding(m.Module))
 		case m.Module == api.MeshBackups && m.LastRun != nil && m.LastRun.Message != "":
 			warn("backup.uncovered", "the last backup of the mesh is incomplete: "+m.LastRun.Message, "then run mesh backup run "+m.Module)
 		}

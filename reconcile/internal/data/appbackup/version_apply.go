@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
@@ -59,6 +60,11 @@ func (r runner) applyVersion(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	r.Version.Before = replacedVersion{Deployed: deployed, Assignments: assignments, Config: replacedConfig}
+	if r.Recovers {
+		if err := recordLaterBuild(ctx, tx, record); err != nil {
+			return err
+		}
+	}
 	if err := storeManifests(ctx, tx, record); err != nil {
 		return err
 	}
@@ -97,6 +103,16 @@ func (r runner) importConfig(ctx context.Context, tx pgx.Tx, variables map[strin
 	}
 	r.Version.Config, err = inventory.CurrentConfig(ctx, tx, r.Module)
 	return err
+}
+
+// recordLaterBuild makes a build that the mesh's backup lacks the newest one. The module would otherwise count as rolled back.
+func recordLaterBuild(ctx context.Context, tx pgx.Tx, record *moduleversion.Record) error {
+	known, err := store.Value[bool](ctx, tx, "look up the build of "+record.Module,
+		`SELECT EXISTS (SELECT FROM mesh.manifest_documents WHERE (module, digest) = ($1, $2))`, record.Module, record.Manifest)
+	if err != nil || known {
+		return err
+	}
+	return inventory.RecordManifest(ctx, tx, record.Manifest, record.Manifests[record.Manifest], "")
 }
 
 // storeManifests makes a version's builds known. They replace no newer build.

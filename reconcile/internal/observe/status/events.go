@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -34,12 +35,17 @@ func (s *statusService) publishHealthChanges(ctx context.Context, run *extension
 		if err := tx.QueryRow(ctx, `SELECT coalesce(jsonb_object_agg(module, reason), '{}') FROM mesh.failing_modules`).Scan(&before); err != nil {
 			return fmt.Errorf("list failing modules: %w", err)
 		}
+		incomplete, err := moduledata.ReadIncomplete(ctx, tx)
+		if err != nil {
+			return err
+		}
 		var events []extension.Event
 		after := map[string]string{}
 		for _, module := range snap.modules {
 			summary, name := snap.summarize(module), module.Module
 			reason := replicaFailure(summary)
-			undecided := (reason == schema.FaultNodeLost && !nodesCaughtUp) || (reason == "" && summary.Health == api.HealthProgressing)
+			isInterim := summary.Health == api.HealthProgressing || len(incomplete[name]) > 0 // a module is stopped until it has its data
+			undecided := (reason == schema.FaultNodeLost && !nodesCaughtUp) || (reason == "" && isInterim)
 			if undecided {
 				reason = before[name]
 			} else if reason != "" && mayEndWithRelease(summary, before[name], run.Clock.Now()) {
@@ -55,7 +61,7 @@ func (s *statusService) publishHealthChanges(ctx context.Context, run *extension
 		if len(events) == 0 && len(after) == len(before) {
 			return nil
 		}
-		_, err := tx.Exec(ctx, `
+		_, err = tx.Exec(ctx, `
 WITH recovered AS (DELETE FROM mesh.failing_modules WHERE NOT $1::jsonb ? module)
 INSERT INTO mesh.failing_modules SELECT key, value FROM jsonb_each_text($1::jsonb) ON CONFLICT (module) DO UPDATE SET reason = excluded.reason`, after)
 		if err != nil {

@@ -85,6 +85,12 @@ func (r *Progress) count(states ...string) int {
 	return len(slices.DeleteFunc(r.steps(), func(s api.BackupStep) bool { return !slices.Contains(states, s.State) }))
 }
 
+// IsReplaced reports whether a new machine has taken the place of a lost node.
+func (r *Progress) IsReplaced(name string) bool {
+	node := r.Nodes[name]
+	return node != nil && node.Lost && node.State == api.StepDone
+}
+
 // IsWorking reports whether a step can continue without an operator.
 func (r *Progress) IsWorking() bool { return r.count(api.StepPending, api.StepRunning) > 0 }
 
