@@ -4,8 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/schema"
 )
 
 // newRecoveredMesh returns a mesh that has lost shop and its database with n2. change runs after the mesh's backup.
@@ -69,4 +71,35 @@ func TestStatusAdvisesAStartOnlyWhileTheModuleIsStopped(t *testing.T) {
 	wantAdvice("shop is stopped, and mesh start shop starts it")
 	m.release(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(false)})
 	wantAdvice("")
+}
+
+func TestRecoveryKeepsALaterBuildIfTheDataFits(t *testing.T) {
+	for name, test := range map[string]struct {
+		later         schema.Manifest
+		version, note string
+	}{
+		"without a job": {application("shop", "2", withVolume), "2", "it keeps the build that was deployed since"},
+		"with a job":    {application("shop", "2", withVolume, withJobs), "1", "the release job of its later build has not run"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newEmptyMesh(t)
+			m.record(application("shop", "1", withVolume))
+			m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n2")
+			m.wantSuccess(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
+			m.record(test.later)
+			m.release(api.ReleaseIn{Module: "shop"})
+			m.backUpForRecovery()("n2")
+
+			do(m, api.BackupRestore, recoverLost("n2"))
+			m.wantRecovery(api.RunSucceeded, "done shop: running, with its data")
+			if got := container(m.hosts["n2"].running.ResourcesOf("shop")).Env["VERSION"]; got != test.version {
+				t.Errorf("the version of shop = %q, want %s", got, test.version)
+			}
+			steps := do(m, api.BackupRunShow, api.BackupRunRef{Module: api.MeshBackups, ID: recovery.Run}).Steps
+			if summary := describeOutcomes(steps); !strings.Contains(summary, test.note) {
+				t.Errorf("summary = %q, want %q in it", summary, test.note)
+			}
+			m.wantNotLogged("migrate")
+		})
+	}
 }

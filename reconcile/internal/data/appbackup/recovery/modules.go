@@ -31,7 +31,7 @@ func (r recoverer) advanceModule(ctx context.Context, tx pgx.Tx, module string, 
 		return r.followRelease(ctx, tx, m)
 	}
 	lacksData := len(r.data.Incomplete[module]) > 0
-	if len(r.data.Assigned[module]) == 0 || !r.ran(module, func(digest string) bool { return digest != "" }) {
+	if len(r.data.Assigned[module]) == 0 || len(r.listBuilds(module)) == 0 {
 		if m.set(api.StepDone, "has no replica"); lacksData {
 			m.Message += ", so its lost data is not restored; mesh backup restore " + module + " --to NODE does that, with --provider for a database"
 		}
@@ -233,33 +233,16 @@ func (r recoverer) restoreModule(ctx context.Context, tx pgx.Tx, module string, 
 	}
 	in := api.RestoreIn{Module: module, Secrets: &api.ResealedSecrets{Sealed: r.Resealed}, Backup: source.ID}
 	if len(source.Parts) == len(backups[0].Parts) { // data that has survived may have been migrated since, so it keeps its version
-		if in.WithVersion, err = r.needsVersion(ctx, tx, in, isNewer); err != nil {
+		choice, err := r.chooseVersion(ctx, tx, module, source, isNewer)
+		if err != nil {
 			return err
 		}
-	}
-	if in.WithVersion {
-		m.Notes = append(m.Notes, "its build, config and secrets are from that time too")
+		in.WithVersion = choice.ofBackup
+		if choice.note != "" {
+			m.Notes = append(m.Notes, choice.note)
+		}
 	}
 	return r.startRun(ctx, tx, m, in, source)
-}
-
-// needsVersion reports whether the mesh's backup may lack the version that wrote a module's backup, or its images.
-func (r recoverer) needsVersion(ctx context.Context, tx pgx.Tx, in api.RestoreIn, isNewer bool) (bool, error) {
-	record, err := r.Backups.ReadVersion(ctx, tx, in.Module, in.Backup)
-	if err != nil {
-		return false, err
-	}
-	if record == nil {
-		return false, nil
-	}
-	if isNewer || !r.ran(in.Module, func(digest string) bool { return digest == record.Manifest }) {
-		return true, nil
-	}
-	missing, err := r.Backups.ListMissingImages(ctx, tx, record)
-	if err != nil {
-		return false, err
-	}
-	return len(missing) > 0, nil
 }
 
 // startRun starts a module's restore, unless a dry run shows that it needs the recovery key.
@@ -281,11 +264,6 @@ func (r recoverer) startRun(ctx context.Context, tx pgx.Tx, m *recoveredModule, 
 	m.Run = started.ID
 	m.set(api.StepRunning, "restore backup "+in.Backup)
 	return nil
-}
-
-// ran reports whether a node ran a matching build of a module at the time of the mesh's backup.
-func (r *Progress) ran(module string, matches func(digest string) bool) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(r.Nodes)), func(n *recoveredNode) bool { return matches(n.Versions[module].Manifest) })
 }
 
 // silentSurvivor returns a node that is not known to be lost and has not reported, or "".
