@@ -14,4 +14,12 @@
 //   - Each module has its own repository. Pruning locks a whole repository, and anyone with its password can read all
 //     of it.
 //   - Reads take no lock, so a full target or the lock of a dead node cannot prevent a restore.
+//
+// # Writers
+//
+// A target has one writer. A mesh that takes it adds a record with the next number, and no record is ever changed or deleted. That
+// needs no conditional write: simultaneous claims leave two records, of which every reader chooses the same. See [Store.Claim].
+//
+// Release 0.6 ignores the records. What it writes after its replacement is recognised by the index's number and time, and is stale;
+// see [Writers.MarkStale].
 package backupstore

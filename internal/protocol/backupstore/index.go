@@ -7,6 +7,10 @@ type Backup struct {
 	ID    string    `json:"id"`
 	Time  time.Time `json:"time"`
 	Parts []Part    `json:"parts"`
+	// Writer is the [Writer.Number] of the mesh that wrote it.
+	Writer int `json:"writer,omitzero"`
+	// Stale is set in a listing if that mesh had already been replaced.
+	Stale bool `json:"-"`
 }
 
 // Part is one volume, path or database of a module, or the mesh's own backup.

@@ -28,7 +28,8 @@ func baseLocation(location string) string { return keyPrefix.ReplaceAllString(lo
 type MeshBackups struct {
 	Target  Target
 	Store   Store
-	Backups []Backup
+	Backups []Backup // newest first, without the stale ones
+	Stale   []Backup // newest first
 }
 
 // FindMeshBackups lists the mesh's own backups at a target. If it has none for the key, it tries [LocationForKey].
@@ -36,7 +37,8 @@ func FindMeshBackups(ctx context.Context, target Target, secret, recipient strin
 	list := func(target Target) (found MeshBackups, err error) {
 		found = MeshBackups{Target: target, Store: Open(target, meshModule, Password(secret, meshModule), "")}
 		found.Store.OnRetry = onRetry
-		found.Backups, err = found.Store.List(ctx)
+		all, err := found.Store.List(ctx)
+		found.Backups, found.Stale = splitStale(all)
 		return found, err
 	}
 	found, err := list(target)

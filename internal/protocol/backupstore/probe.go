@@ -32,10 +32,15 @@ func probeRepository(ctx context.Context, target Target, location string) (err e
 	return nil
 }
 
-func probeBucket(ctx context.Context, target Target, location string) error {
-	bucket, err := s3bucket.New(schema.Credential{
+// openBucket returns a client for a URL within an S3 target. The caller closes it.
+func openBucket(target Target, location string) (*s3bucket.Bucket, error) {
+	return s3bucket.New(schema.Credential{
 		URL: location + "?" + url.Values{"region": {target.Region}}.Encode(), User: target.AccessKey, Password: target.SecretKey, CA: target.CA,
 	}, http.ProxyFromEnvironment)
+}
+
+func probeBucket(ctx context.Context, target Target, location string) error {
+	bucket, err := openBucket(target, location)
 	if err != nil {
 		return err
 	}

@@ -43,3 +43,12 @@ func Retain(backups []Backup, keep Retention) (kept []Backup) {
 	}
 	return kept
 }
+
+// retainWithStale is [Retain] for backups that [Writers.MarkStale] has sorted. The stale ones displace no other, and stay for as long
+// as the policy would keep them among all.
+func retainWithStale(backups []Backup, keep Retention) []Backup {
+	valid, _ := splitStale(backups)
+	byTime := slices.SortedFunc(slices.Values(backups), func(a, b Backup) int { return b.Time.Compare(a.Time) })
+	stale := slices.DeleteFunc(Retain(byTime, keep), func(backup Backup) bool { return !backup.Stale })
+	return append(Retain(valid, keep), stale...)
+}

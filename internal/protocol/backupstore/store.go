@@ -13,13 +13,15 @@ import (
 	"github.com/mesh-control/mesh/internal/data/restic"
 )
 
-const (
-	meshTag     = "mesh" // marks the snapshots that [Store.Expire] may delete
-	indexPrefix = "index="
-)
+const indexPrefix = "index="
 
 // Store holds the backups of one module. Only one process may write to it at a time.
-type Store struct{ restic.Repository }
+type Store struct {
+	restic.Repository
+	target Target
+	claim  *Claim // set by [Store.Claim]
+	writer int    // the number of that claim's mesh
+}
 
 // PartLabels returns the labels for a snapshot that is to be part of a backup.
 func PartLabels(node, backup string) restic.Labels {
@@ -36,6 +38,7 @@ func StreamName(kind string) string {
 
 // Record writes the index of a backup whose parts have been saved.
 func (s Store) Record(ctx context.Context, node string, backup Backup) error {
+	backup.Writer = s.writer
 	index, err := json.Marshal(backup)
 	if err != nil {
 		return err
@@ -49,23 +52,33 @@ func (s Store) Record(ctx context.Context, node string, backup Backup) error {
 	return err
 }
 
-// List returns the intact backups, newest first. It fails if there are only damaged ones, so an empty list means that there are none.
+// List returns the intact backups, newest first, and the stale ones last. It fails if there are only damaged ones, so an empty list
+// means that there are none.
 func (s Store) List(ctx context.Context) ([]Backup, error) {
-	snapshots, unreadable := s.Snapshots(ctx, meshTag)
+	snapshots, unreadable := s.snapshotsOfAllWriters(ctx, meshTag)
 	if unreadable != nil && !errors.Is(unreadable, restic.ErrUnreadable) {
 		return nil, unreadable
 	}
 	backups, err := readIndexes(snapshots)
-	if err == nil && len(backups) == 0 {
+	if err != nil {
+		return nil, err
+	}
+	if len(backups) == 0 {
 		return nil, unreadable
 	}
-	return backups, err
+	writers, err := readWriters(ctx, s.target)
+	if err != nil {
+		return nil, err
+	}
+	writers.MarkStale(backups)
+	return backups, nil
 }
 
 // Expire deletes the backups that keep does not select, and whatever failed backups have left behind. It returns the
-// remaining backups. It deletes nothing while a snapshot is unreadable, because that backup would look incomplete.
+// remaining backups, sorted as by [Store.List]. It deletes nothing while a snapshot is unreadable, because that backup would
+// look incomplete.
 func (s Store) Expire(ctx context.Context, keep Retention) ([]Backup, error) {
-	snapshots, err := s.Snapshots(ctx, meshTag, versionTag)
+	snapshots, err := s.snapshotsOfAllWriters(ctx, meshTag, versionTag)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +86,17 @@ func (s Store) Expire(ctx context.Context, keep Retention) ([]Backup, error) {
 	if err != nil {
 		return nil, err
 	}
-	kept := Retain(all, keep)
+	writers, err := readWriters(ctx, s.target) // after the snapshots, so that none of those is from a writer that this has missed
+	if err != nil {
+		return nil, err
+	}
+	if s.claim != nil {
+		if err := writers.Check(*s.claim); err != nil {
+			return nil, err
+		}
+	}
+	writers.MarkStale(all)
+	kept := retainWithStale(all, keep)
 	versions := versionSnapshots(snapshots, kept)
 	var expired []string
 	for _, snapshot := range snapshots {

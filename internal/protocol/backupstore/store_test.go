@@ -85,6 +85,7 @@ func TestStore(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, Store){
 		"wrong key": testWrongKey, "full target": testFullTarget, "interrupted": testInterrupted, "killed": testKilled, "expiry": testExpiry,
 		"unreadable snapshot": testUnreadableSnapshot, "index format": testIndexIsWrittenInTheReleasedFormat,
+		"versions of a later writer": testVersionsOfALaterWriter,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -101,7 +101,7 @@ func Open(target Target, module, password, cacheDir string) Store {
 		repository.Location = "s3:" + repository.Location
 		repository.Env = []string{"AWS_ACCESS_KEY_ID=" + target.AccessKey, "AWS_SECRET_ACCESS_KEY=" + target.SecretKey, "AWS_DEFAULT_REGION=" + target.Region}
 	}
-	return Store{Repository: repository}
+	return Store{Repository: repository, target: target}
 }
 
 // CheckMounted returns an error if a directory target is missing, or if it should have been prepared and has not. Restic

@@ -39,7 +39,7 @@ type Versions struct {
 
 // Versions lists the store's versions.
 func (s Store) Versions(ctx context.Context) (Versions, error) {
-	snapshots, err := s.Snapshots(ctx, versionTag)
+	snapshots, err := s.snapshotsOfAllWriters(ctx, versionTag)
 	if errors.Is(err, restic.ErrUnreadable) { // such an object counts as missing
 		err = nil
 	}
@@ -87,6 +87,10 @@ func (v Versions) Save(ctx context.Context, node, backup string, objects []strin
 		}
 		return summary.Snapshot
 	}
+	// Release 0.6 deletes the objects that its own backups no longer use, so a later writer does not share them.
+	v.snapshots = slices.DeleteFunc(slices.Clone(v.snapshots), func(snapshot restic.Snapshot) bool {
+		return !slices.Contains(snapshot.Tags, v.store.ownTag(versionTag))
+	})
 	tags := []string{RecordPrefix + backup}
 	for _, object := range objects {
 		ids := v.find(object)
