@@ -8,7 +8,8 @@ import (
 
 // The methods that back up modules' data to a restic target, and restore and move it.
 var (
-	// BackupTargetSet starts a run that prepares a target. Backups go there once the run has succeeded.
+	// BackupTargetSet starts a run that prepares a target. Backups go there once the run has succeeded. It takes the target from any
+	// other mesh that writes there.
 	BackupTargetSet = Call[BackupTargetIn, BackupRun]{"backups", "setTarget", "mesh:backups:configure", Mutation}
 	// BackupTargetRemove stops all backups. It deletes nothing at the target.
 	BackupTargetRemove = Call[None, None]{"backups", "removeTarget", "mesh:backups:configure", Mutation}
@@ -95,8 +96,16 @@ type BackupStatus struct {
 	Unprotected []string `json:"unprotected,omitempty"`
 	// LocalTo names a node whose disk has both its data and the target, unless the operator has accepted that.
 	LocalTo string `json:"localTo,omitempty"`
+	// ReplacedBy is set if another mesh has taken the target. The schedule then writes restore points instead of backups.
+	ReplacedBy *BackupWriter `json:"replacedBy,omitempty"`
 	// Running lists the unfinished runs of every kind, including imports without a target.
 	Running []BackupRun `json:"running,omitempty"`
+}
+
+// BackupWriter describes the one mesh that may write to a target.
+type BackupWriter struct {
+	Number int       `json:"number"` // grows each time that a mesh takes the target
+	Since  time.Time `json:"since"`  // when it took the target
 }
 
 // ModuleBackups summarises the backups of a module, or of [MeshBackups].
@@ -122,6 +131,8 @@ type BackupModuleIn struct {
 type DataBackups struct {
 	Backups []DataBackup   `json:"backups"`
 	Points  []RestorePoint `json:"points,omitempty"` // on the nodes, and restored only by their ID
+	// Stale lists the backups that a mesh wrote after another had taken the target. They are restored only by their ID.
+	Stale []DataBackup `json:"stale,omitempty"`
 	// Versions is keyed by the ID of a backup or restore point. It lacks those that have only data, as in earlier releases.
 	Versions map[string]*BackupVersion `json:"versions,omitempty"`
 }
@@ -150,6 +161,8 @@ type DataBackup struct {
 	Parts []BackupPart `json:"parts"`
 	// Location is where it is. The controller omits it unless the backup is from before the mesh's keys were replaced.
 	Location string `json:"location,omitempty"`
+	// Stale is set if its mesh wrote it after another had taken the target.
+	Stale bool `json:"stale,omitzero"`
 }
 
 // The kinds of [BackupPart].

@@ -81,6 +81,15 @@ type BackupIn struct {
 	DumpOnly bool `json:"dumpOnly,omitzero"`
 	// FromDumps makes [BackupSave] upload those dumps. Its databases are the parts that the earlier command has returned.
 	FromDumps bool `json:"fromDumps,omitzero"`
+	// Claim makes the host check that the mesh is the target's writer. See [BackupOut.ReplacedBy].
+	Claim *BackupClaim `json:"claim,omitempty"`
+}
+
+// BackupClaim identifies the mesh that wants to write to a target.
+type BackupClaim struct {
+	Mesh  string `json:"mesh"`           // random, and new after each restore of the mesh
+	Epoch int64  `json:"epoch,omitzero"` // of the mesh's last restore, if it has had one
+	Force bool   `json:"force,omitzero"` // take the target from any writer
 }
 
 // BackupPart is a part of a module's data, and its place on the node that receives the command.
@@ -108,7 +117,7 @@ type BackupAccess struct {
 // BackupOut is the result of the [BackupKinds].
 type BackupOut struct {
 	Parts   []api.BackupPart `json:"parts,omitempty"`   // from [BackupSave]
-	Backups []api.DataBackup `json:"backups,omitempty"` // from [BackupExpire] and [BackupScan], newest first
+	Backups []api.DataBackup `json:"backups,omitempty"` // from [BackupExpire] and [BackupScan], newest first, and the stale ones last
 
 	// Kept names the data that [RestoreRevert] renamed because of [BackupIn.KeepNew], such as "directory /path".
 	Kept []string `json:"kept,omitempty"`
@@ -126,4 +135,7 @@ type BackupOut struct {
 	TargetIsLocal bool `json:"targetIsLocal,omitzero"`
 	// Evicted lists the IDs of the routine restore points that [BackupSave] has deleted, of any module.
 	Evicted []string `json:"evicted,omitempty"`
+	// ReplacedBy is set if another mesh is the target's writer. [BackupScan] has still listed the backups, and any other command has
+	// done nothing.
+	ReplacedBy *api.BackupWriter `json:"replacedBy,omitempty"`
 }

@@ -27,7 +27,7 @@ func storedBackup(in command.BackupIn) backupstore.Backup {
 // apiBackups converts the indexes at a target for a command's result.
 func apiBackups(location string, stored []backupstore.Backup) (backups []api.DataBackup) {
 	for _, index := range stored {
-		backup := api.DataBackup{ID: index.ID, Time: index.Time, Location: location}
+		backup := api.DataBackup{ID: index.ID, Time: index.Time, Location: location, Stale: index.Stale}
 		for _, part := range index.Parts {
 			backup.Parts = append(backup.Parts, api.BackupPart{
 				Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,

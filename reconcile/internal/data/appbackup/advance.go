@@ -142,6 +142,9 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	if err := r.recordResultInReleases(ctx, tx); err != nil {
 		return err
 	}
+	if err := r.recordReplacement(ctx, tx); err != nil {
+		return err
+	}
 	if r.By == scheduleCaller { // the next one may be waiting for its nodes
 		if err := r.c.Work.Enqueue(ctx, tx, workSweep, "all", time.Time{}); err != nil {
 			return err
@@ -177,15 +180,7 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 		r.addToMessage(r.Notes)
 		return errors.Join(r.finishPoint(ctx, tx), moduledata.Release(ctx, tx, r.ID))
 	case api.RunTarget:
-		if r.Failure == "" {
-			if err := adoptTarget(ctx, r.c, tx, r.target); err != nil {
-				return err
-			}
-			if err := resetLocalTarget(ctx, tx, r.LocalTo, r.target.AllowLocal); err != nil {
-				return err
-			}
-		}
-		return r.c.Secrets.Delete(ctx, tx, pendingTarget)
+		return r.finishTarget(ctx, tx)
 	case api.RunRestore, api.RunMove:
 		if err := errors.Join(r.finishPoint(ctx, tx), r.finishChange(ctx, tx)); err != nil {
 			return err

@@ -59,6 +59,9 @@ func (r runner) sendCommand(ctx context.Context, tx pgx.Tx, s *step) (err error)
 	if err := r.addRetention(ctx, tx, *s, &in); err != nil {
 		return err
 	}
+	if in.Claim, err = r.claimFor(ctx, tx, *s); err != nil {
+		return err
+	}
 	target, err := r.targetOf(ctx, tx, *s)
 	if err != nil {
 		return err

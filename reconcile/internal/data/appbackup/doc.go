@@ -37,6 +37,13 @@
 //
 // Without a target, a backup writes a restore point instead, and each module is due an hour after its last (point_schedule.go).
 //
+// # The target's writer
+//
+// Each command that writes to the target or lists it has a claim, which the host compares with the target's records; see package
+// backupstore. The controller stores no number, only a random identity that is valid in one epoch (writer.go). A restored mesh
+// therefore takes the target with its first such command, whichever run sends it. A mesh that has been replaced keeps its schedule,
+// and writes restore points at its times. Stale backups are cached apart from the others, so no default can select one (stale.go).
+//
 // # Restore points
 //
 // A restore point is a backup on each node that has the data. It therefore needs no target, works when

@@ -45,6 +45,7 @@ const crashing = "crashing"
 // host is a simulated node. Its databases and volumes are lists of numbered writes.
 type host struct {
 	*mesh
+	*writerRecords
 	name        string
 	sealingKey  []byte
 	opened      map[string][]byte // caches plaintexts, which every write needs
@@ -95,6 +96,7 @@ func (m *mesh) addHost(name string) {
 		rejected: map[string]string{}, data: map[string][]int{}, jobs: map[string]command.StartJobIn{}, saves: map[savedPart]int{},
 		points: map[string]string{},
 	}
+	h.writerRecords = m.sharedWriterRecords()
 	m.hosts[name] = h
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
 		return inventory.PutNode(ctx, tx, api.NodeAddIn{Name: name, Address: "10.0.0." + name[1:], Identity: make([]byte, 32), SealingKey: public})
@@ -441,6 +443,9 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 	}
 	h.open(in.Access, &h.access)
 	h.commands[kind] = in
+	if out.ReplacedBy = h.claimTarget(in); out.ReplacedBy != nil && kind != command.BackupScan.Name {
+		return out, nil
+	}
 	if in.KeepDatabases {
 		h.keeping = append(h.keeping, h.name+" "+kind)
 	}
@@ -500,6 +505,7 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 	case command.BackupRecord.Name:
 		backup := api.DataBackup{ID: in.Run, Time: in.Time, Parts: out.Parts, Location: target.Target.Location}
 		h.stored[in.Module] = slices.Insert(h.stored[in.Module], 0, backup)
+		h.writerOf[in.Run] = h.writers[h.access.Target.Location].Current().Number
 	case command.RestoreTrial.Name:
 		out.Trial = h.trial
 	case command.BackupExpire.Name:
@@ -509,7 +515,7 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 		out.LeftOut = []string{"a view"}
 	}
 	out.TargetIsLocal = h.hasTarget
-	out.Backups, out.Evicted = h.stored[in.Module], h.evicted
+	out.Backups, out.Evicted = h.listBackups(in.Module), h.evicted
 	return out, nil
 }
 

@@ -135,9 +135,11 @@ func (r runner) withRetired(ctx context.Context, tx pgx.Tx, s step, listed []api
 	if err := r.addRetention(ctx, tx, s, &in); err != nil {
 		return nil, err
 	}
-	indexes := make([]backupstore.Backup, len(all))
-	for i, backup := range all {
-		indexes[i] = backupstore.Backup{ID: backup.ID, Time: backup.Time}
+	var indexes []backupstore.Backup
+	for _, backup := range all {
+		if !backup.Stale {
+			indexes = append(indexes, backupstore.Backup{ID: backup.ID, Time: backup.Time})
+		}
 	}
 	kept := backupstore.Retain(indexes, backupindex.Retention(in))
 	return slices.DeleteFunc(all, func(b api.DataBackup) bool {

@@ -50,7 +50,7 @@ func backupSteps(parts []api.BackupPart, keepAll bool) (steps []step, expire ste
 }
 
 func (p *planner) planBackup(r *run) error {
-	if !p.settings.hasTarget() {
+	if !p.settings.writesToTarget() {
 		return p.planLocalBackup(r)
 	}
 	module := r.Module
@@ -113,6 +113,9 @@ type change struct {
 }
 
 func (p *planner) planMove(ctx context.Context, in api.MoveIn) ([]step, error) {
+	if err := p.settings.checkWriter(); err != nil {
+		return nil, err
+	}
 	parts, err := p.dataToSave(in.Module)
 	if err != nil {
 		return nil, err

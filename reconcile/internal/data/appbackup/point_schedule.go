@@ -64,8 +64,12 @@ WHERE position IN (SELECT max(position) FROM mesh.backup_runs WHERE kind = $1 AN
 	return starts, nil
 }
 
-// planLocalBackup makes a backup write a restore point, for lack of a target.
+// planLocalBackup makes a backup write a restore point, for lack of a target. An operator who has set one expects a backup there,
+// so a replaced mesh refuses a request.
 func (p *planner) planLocalBackup(r *run) error {
+	if err := p.settings.checkWriter(); err != nil && r.By != scheduleCaller {
+		return err
+	}
 	if r.Module == api.MeshBackups {
 		return errNoTarget
 	}
@@ -76,6 +80,9 @@ func (p *planner) planLocalBackup(r *run) error {
 	r.Saving = &restorepoint.Request{Module: r.Module, By: r.By, Reason: "on request", Parts: parts}
 	if r.By == scheduleCaller {
 		r.Saving.Reason = "of the hourly schedule"
+		if p.settings.hasTarget() {
+			r.Saving.Reason = "in place of a scheduled backup"
+		}
 		r.Saving.MaxFileBytes = maxQuickFileBytes
 		r.Saving.Parts = slices.DeleteFunc(parts, p.cannotSaveFiles) // the other parts must still get their point
 	}

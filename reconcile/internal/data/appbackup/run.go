@@ -53,6 +53,8 @@ type progress struct {
 	LeftOut []string `json:"leftOut,omitempty"`
 	// LocalTo is the node that has found a new target on its own disk.
 	LocalTo string `json:"localTo,omitempty"`
+	// ReplacedBy is set if a host has found that another mesh is the target's writer.
+	ReplacedBy *api.BackupWriter `json:"replacedBy,omitempty"`
 	// Trial collects the problems of a trial restore.
 	Trial command.TrialOut `json:"trial,omitzero"`
 	// HasPoint is set once Saved is listed as a restore point, under the run's ID.

@@ -169,7 +169,7 @@ func advanceSchedule(ctx context.Context, c *extension.Context, tx pgx.Tx, polic
 
 // scheduledModules returns everything that the schedule covers.
 func (p *planner) scheduledModules() []string {
-	if !p.settings.hasTarget() {
+	if !p.settings.writesToTarget() {
 		return p.listUnprotected()
 	}
 	return append(slices.DeleteFunc(p.ModulesWithData(), p.settings.excludes), api.MeshBackups)
@@ -204,6 +204,9 @@ func (r *run) startCovered(ctx context.Context, c *extension.Context, tx pgx.Tx,
 // startAll starts an operator's backup of everything that the schedule covers. A module that is busy gets a failed run that is
 // not stored, and one that has not been deployed yet gets none. A scheduled backup refuses the whole call, so that the client can wait.
 func startAll(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner, by string) (runs []api.BackupRun, _ error) {
+	if err := p.settings.checkWriter(); err != nil {
+		return nil, err
+	}
 	for _, module := range p.scheduledModules() {
 		r := newRun(c, module, api.RunBackup, by)
 		err := r.startCovered(ctx, c, tx, p)

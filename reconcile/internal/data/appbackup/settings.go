@@ -42,7 +42,8 @@ type settings struct {
 	Policy                    api.BackupPolicy
 	Next                      *time.Time
 	Awaited                   awaitedData
-	LocalTo                   string // see [api.BackupStatus.LocalTo]
+	LocalTo                   string            // see [api.BackupStatus.LocalTo]
+	ReplacedBy                *api.BackupWriter // see [api.BackupStatus.ReplacedBy]
 }
 
 var errNoTarget = &api.Error{
@@ -51,14 +52,18 @@ var errNoTarget = &api.Error{
 
 // readSettings returns errNoTarget if there are none.
 func readSettings(ctx context.Context, q extension.Queryer) (s settings, err error) {
+	var writer writerState // the installer also reads the tables of release 0.6, which lack this column
 	err = q.QueryRow(ctx, `
-SELECT location, recipient, node, policy, next_at, awaited, CASE WHEN allow_local THEN '' ELSE local_to END FROM mesh.backup_settings`).
-		Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Next, &s.Awaited, &s.LocalTo)
+SELECT location, recipient, node, policy, next_at, awaited, CASE WHEN allow_local THEN '' ELSE local_to END, to_jsonb(s)->'writer'
+FROM mesh.backup_settings s`).Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Next, &s.Awaited, &s.LocalTo, &writer)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return s, errNoTarget
 	case err != nil:
 		return s, fmt.Errorf("read the backup settings: %w", err)
+	}
+	if s.ReplacedBy, err = writer.replacementAt(ctx, q, s.Location); err != nil {
+		return s, err
 	}
 	if s.Policy.KeepHours == nil { // a retention that an operator chose with an earlier release stays as it is
 		s.Policy.KeepHours = new(0)
@@ -79,6 +84,9 @@ func readOptionalSettings(ctx context.Context, q extension.Queryer) (settings, e
 }
 
 func (s settings) hasTarget() bool { return s.Location != "" }
+
+// writesToTarget is false if the schedule writes restore points instead.
+func (s settings) writesToTarget() bool { return s.hasTarget() && s.ReplacedBy == nil }
 
 func (s settings) excludes(module string) bool {
 	return slices.ContainsFunc(s.Policy.Exclude, func(pattern string) bool {
@@ -174,6 +182,28 @@ func loadTarget(ctx context.Context, c *extension.Context, secret extension.Secr
 		err = json.Unmarshal(value, &in)
 	}
 	return in, err
+}
+
+// finishTarget ends the run that prepares a target.
+func (r runner) finishTarget(ctx context.Context, tx pgx.Tx) error {
+	r.addToMessage(r.Notes)
+	if err := r.c.Secrets.Delete(ctx, tx, pendingTarget); err != nil {
+		return err
+	}
+	if r.Failure != "" {
+		return nil
+	}
+	before, err := readOptionalSettings(ctx, tx)
+	if err != nil {
+		return err
+	}
+	if err := adoptTarget(ctx, r.c, tx, r.target); err != nil {
+		return err
+	}
+	if err := r.resumeWriting(ctx, tx, before); err != nil {
+		return err
+	}
+	return resetLocalTarget(ctx, tx, r.LocalTo, r.target.AllowLocal)
 }
 
 // adoptTarget makes a prepared target the current one, and keeps the policy.

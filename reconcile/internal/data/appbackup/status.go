@@ -47,7 +47,8 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 		return out, err
 	}
 	out.LocalTo = current.LocalTo
-	if out.Location, out.Policy = current.Location, current.Policy; current.Next != nil {
+	out.ReplacedBy = current.ReplacedBy
+	if out.Location, out.Policy = current.Location, current.Policy; current.Next != nil && current.writesToTarget() {
 		out.Next = *current.Next
 	}
 	p, err := newPlanner(ctx, c.Tx, current)
@@ -153,6 +154,9 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	}
 	if err != nil {
 		return nil, err
+	}
+	if current.ReplacedBy != nil {
+		return checkReplaced(ctx, c.Store, current)
 	}
 	warn := func(check, message, fix string) {
 		findings = append(findings, api.Finding{Check: check, Severity: extension.SeverityWarning, Message: message, Fix: fix})

@@ -18,6 +18,9 @@ type recordStep struct{ hostStep }
 func (recordStep) describe(s step) string { return "record the backup" + s.on() }
 
 func (recordStep) record(ctx context.Context, tx pgx.Tx, r runner, _ step, out command.BackupOut) error {
+	if err := r.checkClaim(out); err != nil {
+		return err
+	}
 	r.note(out.Notes...)
 	earlier, err := readBackups(ctx, tx, r.Module)
 	if err != nil {

@@ -47,6 +47,9 @@ func (k saveStep) advance(ctx context.Context, tx pgx.Tx, r runner, s *step) err
 }
 
 func (saveStep) record(ctx context.Context, tx pgx.Tx, r runner, s step, out command.BackupOut) error {
+	if err := r.checkClaim(out); err != nil {
+		return err
+	}
 	if err := forgetEvicted(ctx, r.c, tx, s.host(), out.Evicted); err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ func (scanStep) describe(s step) string { return "list the backups" + s.on() }
 
 func (scanStep) record(ctx context.Context, tx pgx.Tx, r runner, s step, out command.BackupOut) error {
 	r.note(out.Notes...)
+	r.ReplacedBy = out.ReplacedBy
 	for i := range out.Backups {
 		out.Backups[i].Parts = backupindex.Nest(out.Backups[i].Parts)
 		out.Backups[i].Location = "" // the stored list names only retired locations
@@ -24,5 +25,5 @@ func (scanStep) record(ctx context.Context, tx pgx.Tx, r runner, s step, out com
 	if err != nil {
 		return err
 	}
-	return storeBackups(ctx, tx, r.Module, backups)
+	return storeListing(ctx, tx, r.Module, backups)
 }

@@ -58,6 +58,9 @@ func (p *planner) planRequest(ctx context.Context, r *run, in request) (err erro
 	if warning := in.Source.Inconsistency(); warning != "" && in.Only != api.OnlyDatabase {
 		r.Notes = append(r.Notes, warning)
 	}
+	if in.Source.Stale {
+		r.Notes = append(r.Notes, "backup "+in.Source.ID+" is stale: its mesh wrote it after another had replaced it")
+	}
 	if in.Partial {
 		if err := p.allowPartialLoads(r.Plan); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -95,8 +96,11 @@ func listWithVersions(ctx context.Context, c *extension.MethodContext, in api.Ba
 	if err != nil {
 		return out, err
 	}
+	if out.Stale, err = readStaleBackups(ctx, c.Tx, in.Module); err != nil {
+		return out, err
+	}
 	out.Versions = map[string]*api.BackupVersion{}
-	for _, backup := range out.Backups {
+	for _, backup := range slices.Concat(out.Backups, out.Stale) {
 		out.Versions[backup.ID] = summaries[backup.ID]
 	}
 	for _, point := range out.Points {
@@ -131,7 +135,7 @@ func deleteUnusedVersions(ctx context.Context, tx pgx.Tx) error {
 	deleted, err := store.Rows(ctx, tx, pgx.RowToStructByPos[struct{ Module, ID string }], "delete the versions of expired backups", `
 WITH sources AS (DELETE FROM mesh.backup_sources WHERE (module, digest) NOT IN (SELECT module, source FROM mesh.backup_versions v WHERE `+versionInUseSQL+`))
 DELETE FROM mesh.backup_versions v WHERE NOT `+versionInUseSQL+`
-  AND NOT EXISTS (SELECT FROM mesh.backup_lists l WHERE l.module = v.module AND backups @> jsonb_build_array(jsonb_build_object('id', v.id)))
+  AND NOT EXISTS (SELECT FROM mesh.backup_lists l WHERE l.module = v.module AND (backups || stale) @> jsonb_build_array(jsonb_build_object('id', v.id)))
 RETURNING module, id`)
 	if err != nil {
 		return err

@@ -105,6 +105,9 @@ func printDataBackups(a *cli.App, out api.DataBackups, all bool) {
 	for _, backup := range out.Backups {
 		rows = append(rows, backupRow(backup, out.Versions[backup.ID], ""))
 	}
+	for _, backup := range out.Stale {
+		rows = append(rows, backupRow(backup, out.Versions[backup.ID], " (stale: written by a mesh that had been replaced)"))
+	}
 	var hidden int
 	for _, point := range out.Points {
 		if point.Ignored && !all {

@@ -42,7 +42,8 @@ func backupTargetCommand(a *cli.App) *cobra.Command {
 		Short: "Set where scheduled backups are stored, and start them",
 		Long: "Choose where the modules' data and the mesh itself are backed up, and start an hourly schedule. The\n" +
 			"target is an S3 bucket, or a directory that every node with data mounts at the same path. The\n" +
-			"passwords of its restic repositories are derived from the recovery key, which is not sent to the mesh.",
+			"passwords of its restic repositories are derived from the recovery key, which is not sent to the mesh.\n\n" +
+			"A target has one writer. The command takes it from any other mesh, such as an abandoned recovery.",
 		Example: "  mesh backup target /mnt/backups --key-file recovery.key\n" +
 			"  mesh backup target https://s3.example.com/backups --key-file recovery.key --s3-credentials-file s3.env\n" +
 			"  mesh backup target --remove",
