@@ -3,11 +3,13 @@ package appbackup
 import (
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
@@ -45,4 +47,33 @@ func (h *session) placeIfRemoved(module string) error {
 		return nil
 	}
 	return try(h, api.PlacementPut, api.PlaceIn{Module: module})
+}
+
+// bindIfAmbiguous follows the advice for a module that has lost its database with a removal, if several servers could have the new one.
+// Mesh reports one requirement at a time.
+func (h *session) bindIfAmbiguous(module string) error {
+	for range len(providerOf) * len(nodeNames) {
+		node, blocked := h.findAmbiguous(module)
+		if node == "" {
+			break
+		}
+		h.note("  %s; %s", blocked.Message, blocked.Remedy)
+		_, binding, _ := strings.Cut(blocked.Remedy, "--bind ")
+		provision, provider, _ := strings.Cut(binding, "=")
+		if err := try(h, api.AssignmentAdd, api.AssignIn{Module: module, Node: node, Bindings: map[string]string{provision: provider}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *session) findAmbiguous(module string) (node string, _ api.Blocked) {
+	for _, plan := range do(h.mesh, api.DeliveryPlan, api.PlanIn{Behind: true}).Nodes {
+		for _, blocked := range plan.Blocked {
+			if blocked.Module == module && blocked.Reason == compose.Ambiguous {
+				return plan.Node, blocked
+			}
+		}
+	}
+	return "", api.Blocked{}
 }

@@ -26,6 +26,12 @@ func TestHistory(t *testing.T) { checkHistories(t, 8, 4) }
 // In this history, a restore fails while it recreates a removed module on another node. The doctor's command must then finish it.
 func TestHistoryRepeatsAFailedRecreation(t *testing.T) { checkHistories(t, 64, 1) }
 
+// In this history, a module is removed while a move adds a second database server. Deploying it again needs the advice to choose one.
+func TestHistoryChoosesAProviderForARemovedModule(t *testing.T) { checkHistories(t, 67, 1) }
+
+// Every seventh history runs beside the server that a recovery has replaced.
+func TestHistoryBesideTheOldServer(t *testing.T) { checkHistories(t, 12, 1) }
+
 func TestSoakHistory(t *testing.T) { checkHistories(t, 1, testenv.Scale(30, 2000)) }
 
 // checkHistories runs the histories of count seeds, or those that MESH_HISTORY selects, as FIRST or FIRST-LAST.
@@ -42,6 +48,9 @@ func checkHistories(t *testing.T, first, count int) {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			t.Parallel()
 			actions := history.Generate(uint64(seed), nodeNames)
+			if seed%7 == 5 {
+				actions = withOldServer(actions)
+			}
 			providers := providers{twoDatabases: seed%3 == 0, withCluster: seed%4 == 2} // those histories take longer
 			problems, transcript := playHistory(t, actions, providers)
 			if len(problems) == 0 {
@@ -116,6 +125,7 @@ func playHistory(t *testing.T, actions []history.Action, providers providers) (p
 	h.readLaterUse()
 	h.checkWrites()
 	h.checkConfig()
+	h.checkOldServerIgnored()
 	return h.problems, h.transcript
 }
 
@@ -222,10 +232,12 @@ var operations = map[string]func(*session, history.Action) error{
 	"rotate": func(h *session, a history.Action) error {
 		return try(h, api.SecretRotate, api.SecretRotateIn{Module: a.Module, Name: survey.PostgresProvision})
 	},
-	"push":         func(h *session, _ history.Action) error { h.push(); return nil },
-	"set config":   (*session).setConfig,
-	"add a domain": (*session).addDomain,
-	"remove":       (*session).remove,
+	"push":          func(h *session, _ history.Action) error { h.push(); return nil },
+	"set config":    (*session).setConfig,
+	"add a domain":  (*session).addDomain,
+	"remove":        (*session).remove,
+	setTargetAction: (*session).setTarget,
+	oldServerAction: (*session).bootOldServer,
 	"drain and uncordon": func(h *session, a history.Action) error {
 		modules := do(h.mesh, api.NodeDrainPreview, api.NodeDrainIn{Node: a.Node}).Off()
 		if err := try(h, api.NodeDrain, api.NodeDrainIn{Node: a.Node, Modules: modules}); err != nil {
@@ -280,6 +292,7 @@ var faults = map[string]func(*session, history.Action){
 		h.releases = nil
 		h.loseRemovals()
 		h.restoreMesh()
+		h.recordEpoch()
 	},
 }
 
@@ -345,6 +358,7 @@ func (h *session) recover() {
 	h.wait()
 	for _, module := range history.Modules {
 		h.must("place", h.placeIfRemoved(module))
+		h.must("bind", h.bindIfAmbiguous(module))
 		var refusal *api.Error
 		if errors.As(h.setStopped(module, false), &refusal) && strings.Contains(refusal.Remedy, "mesh backup restore") {
 			h.note("  %s", refusal.Message)
