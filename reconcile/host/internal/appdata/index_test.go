@@ -20,6 +20,9 @@ func TestIndexConversionLosesNoField(t *testing.T) {
 	stored := storedBackup(command.BackupIn{
 		Run: want.ID, Time: want.Time, Parts: []command.BackupPart{{BackupPart: want.Parts[0]}, {BackupPart: want.Parts[1]}},
 	})
+	stored.Writer = 1 // the store sets both
+	stored.Stale = true
+	want.Stale = true
 	// A field that is added to one of the types fails here until the example and the conversion set it.
 	for _, example := range []any{want, part, stored, stored.Parts[0]} {
 		for field, value := range reflect.ValueOf(example).Fields() {
