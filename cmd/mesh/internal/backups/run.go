@@ -117,6 +117,10 @@ func PrintBackupStatus(a *cli.App, status api.BackupStatus) {
 		return
 	}
 	fmt.Fprintf(a.Stdout, "target:   %s\n", status.Location)
+	if by := status.ReplacedBy; by != nil {
+		fmt.Fprintf(a.Stdout, "replaced: another mesh took the target at %s; this one writes only restore points, until mesh backup target takes it back\n",
+			by.Since.UTC().Format(time.RFC3339))
+	}
 	if status.LocalTo != "" {
 		fmt.Fprintf(a.Stderr, "warning: the target is on the disk of %s, and would be lost with its data\n", status.LocalTo)
 	}

@@ -195,6 +195,12 @@ func (t *task) run(ctx context.Context, kind string) (out command.BackupOut, err
 	if err := backupstore.CheckMounted(backupstore.Target(t.access.Target), kind != command.BackupPrepare.Name); err != nil {
 		return out, err
 	}
+	if out.ReplacedBy, err = t.claimTarget(ctx, kind); err != nil {
+		return out, err
+	}
+	if out.ReplacedBy != nil && kind != command.BackupScan.Name {
+		return out, nil
+	}
 	var stored []backupstore.Backup
 	switch kind {
 	case command.BackupPrepare.Name:

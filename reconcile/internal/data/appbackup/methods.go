@@ -203,7 +203,7 @@ func (s *service) startRestore(ctx context.Context, c *extension.MethodContext, 
 	if err != nil {
 		return api.BackupRun{}, err
 	}
-	backups, err := readBackups(ctx, c.Tx, backupOwner(in))
+	backups, err := readRestorable(ctx, c.Tx, in)
 	if err != nil {
 		return api.BackupRun{}, err
 	}

@@ -61,8 +61,13 @@ func backupFetchCommand(a *cli.App) *cobra.Command {
 func fetchFromTarget(ctx context.Context, a *cli.App, found backupstore.MeshBackups, id, to string) error {
 	backups := found.Backups
 	if to == "" {
-		printDataBackups(a, listedBackups(found.Target.Location, backups), true)
+		listed := listedBackups(found.Target.Location, backups)
+		listed.Stale = listedBackups(found.Target.Location, found.Stale).Backups
+		printDataBackups(a, listed, true)
 		return nil
+	}
+	if id != "" {
+		backups = slices.Concat(backups, found.Stale)
 	}
 	i := slices.IndexFunc(backups, func(b backupstore.Backup) bool { return len(b.Parts) > 0 && (id == "" || b.ID == id) })
 	if i < 0 {
@@ -78,7 +83,7 @@ func fetchFromTarget(ctx context.Context, a *cli.App, found backupstore.MeshBack
 // listedBackups converts the indexes at a target, so that they are printed like the controller's list.
 func listedBackups(location string, stored []backupstore.Backup) (list api.DataBackups) {
 	for _, index := range stored {
-		backup := api.DataBackup{ID: index.ID, Time: index.Time, Location: location}
+		backup := api.DataBackup{ID: index.ID, Time: index.Time, Location: location, Stale: index.Stale}
 		for _, part := range index.Parts {
 			backup.Parts = append(backup.Parts, api.BackupPart{
 				Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,

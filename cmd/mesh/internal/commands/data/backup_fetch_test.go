@@ -11,13 +11,13 @@ import (
 
 func TestListedBackupsLoseNoField(t *testing.T) {
 	part := api.BackupPart{Kind: api.PartMesh, Name: "lab", Node: "n1", Snapshot: "aa11", Bytes: 42}
-	want := api.DataBackup{ID: "run", Time: time.Unix(1, 2), Parts: []api.BackupPart{part}, Location: "/mnt/backups"}
+	want := api.DataBackup{ID: "run", Time: time.Unix(1, 2), Parts: []api.BackupPart{part}, Location: "/mnt/backups", Stale: true}
 	for field, value := range reflect.ValueOf(want).Fields() {
 		if value.IsZero() {
 			t.Errorf("the example does not set %s", field.Name)
 		}
 	}
-	stored := backupstore.Backup{ID: want.ID, Time: want.Time, Parts: []backupstore.Part{{
+	stored := backupstore.Backup{ID: want.ID, Time: want.Time, Stale: true, Parts: []backupstore.Part{{
 		Kind: part.Kind, Name: part.Name, Node: part.Node, Provider: part.Provider,
 		Snapshot: part.Snapshot, Bytes: part.Bytes, Extensions: part.Extensions, Live: string(part.Live),
 	}}}

@@ -112,7 +112,7 @@ func listRestorable(ctx context.Context, a *cli.App, client *apiclient.Client, i
 		return nil, err
 	}
 	listed, err = api.BackupList.Do(ctx, client, owner)
-	return listed.Backups, err
+	return append(listed.Backups, listed.Stale...), err
 }
 
 // printUndo names the run's restore point, and describes it if it can be listed.
