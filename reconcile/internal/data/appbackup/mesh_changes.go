@@ -51,6 +51,10 @@ ORDER BY position DESC LIMIT 1`, api.MeshBackups, api.RunBackup, extension.Audit
 	if !changed {
 		return extension.Done, nil
 	}
+	current, err := readOptionalSettings(ctx, work.Store)
+	if err != nil || !current.writesToTarget() {
+		return extension.Done, err
+	}
 	rested := last.ended.Add(min(last.ended.Sub(last.started), maxChangeRest))
 	return extension.Done, work.Tx(ctx, func(tx pgx.Tx) error {
 		if err := lockSettings(ctx, tx); err != nil {

@@ -28,7 +28,7 @@ const (
 // has never saved, the module waits for the schedule: it may still be empty, and the operator may be about to restore it.
 func followNewData(ctx context.Context, work *extension.Run, _ string) (string, error) {
 	current, err := readOptionalSettings(ctx, work.Store)
-	if err != nil || current.Next == nil {
+	if err != nil || current.Next == nil || !current.writesToTarget() {
 		return extension.Done, err
 	}
 	p, err := newPlanner(ctx, work.Store, current)
@@ -71,7 +71,8 @@ SELECT ARRAY(SELECT module FROM mesh.due_backups UNION SELECT module FROM mesh.b
 		return nil, nil, err
 	}
 	for _, module := range p.ModulesWithData() {
-		if p.settings.excludes(module) || slices.Contains(waiting, module) || len(p.Incomplete[module]) > 0 {
+		lacksData := len(p.Incomplete[module]) > 0 || p.settings.Awaited.includes(module)
+		if lacksData || p.settings.excludes(module) || slices.Contains(waiting, module) {
 			continue
 		}
 		isNew := func(part api.BackupPart) bool { return survey.IndexOfPart(attempted[module], part) < 0 }
