@@ -148,7 +148,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	c.streams = streams.New(streams.Config{
 		PlanCopy: appbackup.PlanCopy, Points: points,
 		Mesh: config.Mesh, Address: config.Address, Fingerprint: pki.ChainFingerprint(config.Certificate), RecheckInterval: config.StreamRecheckInterval,
-		Key: config.DeclarationKey, FindDatabase: appbackup.FindDatabase,
+		Key: config.DeclarationKey, FindDatabase: appbackup.FindDatabase, Past: appbackup.Past{Config: &c.backups},
 	})
 	c.monitoring = newMonitoring(config, c.pool)
 	c.backups = appbackup.Config{

@@ -10,4 +10,6 @@ type TunnelCopyIn struct {
 	Upload    bool   `json:"upload,omitzero"`    // the client sends the files
 	Overwrite bool   `json:"overwrite,omitzero"` // an upload may replace files, after a restore point has been written
 	NoBackup  bool   `json:"noBackup,omitzero"`  // skips that restore point
+	// Backup is the ID of a backup or restore point to download from. The caller also needs the permission to restore.
+	Backup string `json:"backup,omitempty"`
 }

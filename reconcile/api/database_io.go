@@ -3,9 +3,10 @@ package api
 // The methods that move data into and out of a module's databases. Those of the group "tunnels" open a stream, like [TunnelExec].
 var (
 	// TunnelDatabase opens a stream whose program prints the module's login as JSON, and which forwards the login's port.
-	TunnelDatabase = Call[DatabaseRef, None]{"tunnels", "database", "mesh:databases:connect", Mutation}
+	// For a backup, the login is that of a temporary copy, which the program deletes at the end of its input.
+	TunnelDatabase = Call[TunnelDatabaseIn, None]{"tunnels", "database", "mesh:databases:connect", Mutation}
 	// TunnelExport opens a stream whose program prints a dump of a module's database.
-	TunnelExport = Call[DatabaseRef, None]{"tunnels", "export", "mesh:databases:export", Mutation}
+	TunnelExport = Call[TunnelDatabaseIn, None]{"tunnels", "export", "mesh:databases:export", Mutation}
 	// TunnelImport opens a stream whose program checks the dump in its input, stores it on the database's node, and prints the
 	// upload for [BackupImport] as JSON.
 	TunnelImport = Call[TunnelImportIn, None]{"tunnels", "import", "mesh:databases:import", Mutation}
@@ -23,6 +24,13 @@ type DatabaseRef struct {
 	Provision string `json:"provision,omitempty"`
 	// Extra is the short name of an extra database, such as queue. The default is the main database.
 	Extra string `json:"extra,omitempty"`
+}
+
+// TunnelDatabaseIn selects a database, or a saved state of it.
+type TunnelDatabaseIn struct {
+	DatabaseRef
+	// Backup is the ID of a backup or restore point to read instead. The caller also needs the permission to restore.
+	Backup string `json:"backup,omitempty"`
 }
 
 // DatabaseLogin is the output of [TunnelDatabase].

@@ -39,4 +39,6 @@ type TunnelGrant struct {
 	Service bool     `json:"service,omitempty"` // Resource is a service, not a container
 
 	Database *DatabaseGrant `json:"database,omitempty"` // for [TunnelDatabase]
+
+	Past *PastGrant `json:"past,omitempty"` // replaces Database or Copy
 }

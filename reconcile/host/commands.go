@@ -53,7 +53,7 @@ func (cr *commandRouter) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	defer jobs.running.Wait()
 	tunnels := streams.New(ctx, streams.Config{
 		Node: cr.cfg.Node, SealingKey: cr.identity.Sealing, Engine: cr.engine, RunningContainer: machine.RunningContainer,
-		ServicePID: func(resource string) int { return cr.supervisor.Status()[resource].Pid }, Log: cr.log,
+		ServicePID: func(resource string) int { return cr.supervisor.Status()[resource].Pid }, Past: cr.backups, Log: cr.log,
 	})
 	defer tunnels.Wait()
 	var runner *commands.Runner

@@ -160,6 +160,7 @@ func (h *Host) Run(ctx context.Context) error {
 	wg.Go(func() { h.firewall.watchFirewall(ctx) })
 	wg.Go(func() { h.written.watchWrittenFiles(ctx) })
 	wg.Go(func() { h.logKeeper.archiveLogs(ctx) })
+	wg.Go(func() { h.commandRouter.backups.RemoveAbandonedScratch(ctx) })
 	stopControl, err := h.controlServer.serveControlSocket()
 	if err != nil {
 		return err

@@ -21,6 +21,9 @@ import (
 // serverUID is the image's user mysql.
 const serverUID = 999
 
+// collationsOption keeps the default collations of MariaDB 10.
+const collationsOption = "--loose-character-set-collations=utf8mb4=utf8mb4_general_ci,utf8mb3=utf8mb3_general_ci"
+
 // server implements [provider.Server].
 type server struct {
 	client
@@ -74,7 +77,7 @@ func (s *server) Serve(ctx context.Context) error {
 		"--max-user-connections="+strconv.Itoa(cmp.Or(s.loginConnections, s.maxConnections*3/4)),
 		"--character-set-server=utf8mb4", maxPacketOption, "--innodb-flush-log-at-trx-commit=1",
 		// MariaDB 11 changed these defaults. New tables could then not be joined with old ones, and concurrent updates would fail.
-		"--loose-character-set-collations=utf8mb4=utf8mb4_general_ci,utf8mb3=utf8mb3_general_ci", "--loose-innodb-snapshot-isolation=OFF",
+		collationsOption, "--loose-innodb-snapshot-isolation=OFF",
 		"--log-warnings=1",                // omits the health check's connections
 		"--max-connect-errors=4294967295") // otherwise those would block the node's address
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr

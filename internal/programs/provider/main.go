@@ -136,7 +136,7 @@ type tableCounter interface {
 }
 
 func runTool(ctx context.Context, tool Tool, args []string) error {
-	usage := errors.New("usage: serve --grants DIR | check | dump|size DATABASE | try|stage|swap|commit DATABASE ID | revert DATABASE ID [KEEP]")
+	usage := errors.New("usage: serve --grants DIR | check | dump|size DATABASE | try|open|stage|swap|commit DATABASE ID | revert DATABASE ID [KEEP]")
 	if len(args) < 2 || slices.ContainsFunc(args, func(name string) bool { return !grants.Identifier.MatchString(name) }) {
 		return usage
 	}
@@ -180,6 +180,10 @@ func runTool(ctx context.Context, tool Tool, args []string) error {
 		return usage
 	}
 	switch r := (Restore{Database: args[1], ID: args[2]}); args[0] {
+	case databasetool.Open:
+		if opener, supported := tool.(ScratchOpener); supported {
+			return serveScratch(ctx, opener, r, os.Stdin, os.Stdout)
+		}
 	case databasetool.Stage:
 		return tool.Stage(ctx, r, os.Stdin)
 	case databasetool.Try:

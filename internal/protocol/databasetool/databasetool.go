@@ -16,6 +16,12 @@
 //
 //   - try DATABASE ID: Check that a copy from standard input can be loaded, and leave the database unchanged. A revert follows.
 //
+// A tool whose container sets [OpenVariable] also accepts:
+//
+//   - open DATABASE ID: Load a copy into a temporary server that shares nothing with the real one, and print a [Scratch] as JSON.
+//     The copy starts standard input, in the chunked encoding of HTTP/1.1. At the end of that input, stop the server and delete its
+//     files. A revert follows.
+//
 // The tool of a provider that accepts the wish "databases" gets these commands for each extra database too, and also accepts:
 //
 //   - extras DATABASE: Print the full name of each of its extra databases on a line.
@@ -33,6 +39,16 @@ const (
 // TryVariable is set to 1 in the container if the tool supports [Try].
 const TryVariable = "MESH_DATABASE_TRY"
 
+// OpenVariable is set to 1 in the container if the tool supports [Open].
+const OpenVariable = "MESH_DATABASE_OPEN"
+
+// Scratch is a read-only login for the temporary server of [Open].
+type Scratch struct {
+	Port     uint16 `json:"port"` // on the container's loopback address
+	User     string `json:"user"`
+	Password string `json:"password"`
+}
+
 // Variable is the environment variable of the container that names the tool.
 const Variable = "MESH_DATABASE_TOOL"
 
@@ -45,6 +61,7 @@ const (
 	Swap   = "swap"   // replace the database's content with the copy, and retain the old content
 	Commit = "commit" // delete the old content
 	Try    = "try"    // check that a copy from standard input can be loaded
+	Open   = "open"   // serve such a copy from a temporary server
 	// Revert returns to the old content, and deletes the copy. With a fourth argument, it retains the swapped-in content under
 	// that name, and prints where that is.
 	Revert = "revert"

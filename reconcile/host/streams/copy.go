@@ -14,6 +14,9 @@ func (s *Server) CopyHandler(run func(context.Context, command.TunnelGrant, stre
 		if err != nil {
 			return nil, command.Refuse(command.Malformed, "open the stream's grant: %v", err)
 		}
+		if grant.Past != nil {
+			return nil, s.openPastFiles(ctx, order, grant)
+		}
 		if grant.Copy == nil {
 			return nil, command.Refuse(command.Malformed, "the stream's grant names no files")
 		}

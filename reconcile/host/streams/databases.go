@@ -15,6 +15,9 @@ func (s *Server) OpenDatabase(ctx context.Context, order command.Order, run func
 	if err != nil {
 		return command.Refuse(command.Malformed, "open the stream's grant: %v", err)
 	}
+	if grant.Past != nil {
+		return s.openPastDatabase(ctx, order, grant)
+	}
 	database := grant.Database
 	if database == nil {
 		return command.Refuse(command.Malformed, "the stream's grant names no database")
@@ -23,15 +26,20 @@ func (s *Server) OpenDatabase(ctx context.Context, order command.Order, run func
 		return 0, streamError(run(ctx, *database, stdio))
 	}}
 	if database.Operation == command.DatabaseConnect {
-		// Connect as the module does. Within its container, a server may accept loopback connections without a password.
 		target.Ports = []uint16{database.Port}
-		target.Dial = func(ctx context.Context, port uint16) (*net.TCPConn, error) {
-			conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", net.JoinHostPort(database.Host, strconv.Itoa(int(port))))
-			if err != nil {
-				return nil, streamError(err)
-			}
-			return conn.(*net.TCPConn), nil
+		target.Dial = func(ctx context.Context, _ uint16) (*net.TCPConn, error) {
+			conn, err := dialDatabase(ctx, *database)
+			return conn, streamError(err)
 		}
 	}
 	return s.serve(ctx, order, grant, target)
+}
+
+// dialDatabase connects as the module does. Within its container, a server may accept loopback connections without a password.
+func dialDatabase(ctx context.Context, database command.DatabaseGrant) (*net.TCPConn, error) {
+	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", net.JoinHostPort(database.Host, strconv.Itoa(int(database.Port))))
+	if err != nil {
+		return nil, err
+	}
+	return conn.(*net.TCPConn), nil
 }

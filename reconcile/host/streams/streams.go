@@ -31,7 +31,9 @@ type Config struct {
 	RunningContainer func(ctx context.Context, resource string) (engine.Container, error)
 	// ServicePID returns the main process of a service, or 0 if it is not running.
 	ServicePID func(resource string) int
-	Log        *slog.Logger
+	// Past serves the streams that read a backup.
+	Past PastReader
+	Log  *slog.Logger
 }
 
 // Server serves a host's streams.

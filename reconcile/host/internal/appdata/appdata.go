@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/bytemeter"
 	"github.com/mesh-control/mesh/internal/data/restic"
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
@@ -57,6 +58,7 @@ type Runner struct {
 
 	slots   classSlots
 	exports exportDumps
+	scratch scratchSet
 	active  sync.Map // maps a commandSlot to its *activeCommand
 	evicted sync.Map // has the IDs of the evicted points that no result has reported yet
 }
@@ -84,6 +86,7 @@ type task struct {
 	leftOut []string // see [command.BackupOut.LeftOut]
 
 	exported Exported
+	dumpRead bytemeter.Meter // counts the bytes of saved dumps
 }
 
 // copier saves and replaces one part.

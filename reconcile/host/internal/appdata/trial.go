@@ -23,8 +23,8 @@ const (
 	loadFactor = 3
 	// checkedPercent is how much of the mesh's repository a trial reads, which also covers its older backups.
 	checkedPercent = 10
-	// trialCleanupTimeout limits the deletion of a scratch database, which also follows an interruption.
-	trialCleanupTimeout = time.Minute
+	// scratchCleanupTimeout limits the deletion of a scratch database, which also follows an interruption.
+	scratchCleanupTimeout = time.Minute
 )
 
 // errNotChecked marks a problem of the node, which says nothing about the backup.
@@ -71,13 +71,18 @@ func (t *task) isTargetUnavailable(ctx context.Context) bool {
 	return err != nil && !errors.Is(err, restic.ErrNoRepository)
 }
 
-func (t *task) tryFiles(ctx context.Context, part command.BackupPart, id string) error {
-	scratch := filepath.Join(t.StagingDir, id)
+// scratchDirectory chooses a place for a part's files. That is beside its present data, if another file system has more room there.
+func (t *task) scratchDirectory(ctx context.Context, part command.BackupPart, id string) string {
 	if live, _ := (fileCopier{task: t, part: part}).locate(ctx, false); live != "" { // the module may no longer have the part
 		if parent := filepath.Dir(live); !mirror.SameFileSystem(parent, t.StateDir) && files.FreeSpace(parent) > files.FreeSpace(t.StateDir) {
-			scratch = filepath.Join(parent, ".mesh-"+id)
+			return filepath.Join(parent, ".mesh-"+id)
 		}
 	}
+	return filepath.Join(t.StagingDir, id)
+}
+
+func (t *task) tryFiles(ctx context.Context, part command.BackupPart, id string) error {
+	scratch := t.scratchDirectory(ctx, part, id)
 	if err := errors.Join(os.RemoveAll(scratch), os.MkdirAll(scratch, 0o700)); err != nil {
 		return fmt.Errorf("%w: %w", errNotChecked, err)
 	}
@@ -95,25 +100,37 @@ func (t *task) tryFiles(ctx context.Context, part command.BackupPart, id string)
 
 func (t *task) tryDatabase(ctx context.Context, part command.BackupPart, id string) error {
 	database := databaseCopier{task: t, part: part.BackupPart, id: id}
-	load, remove := database.stage, func(ctx context.Context) error { return database.administer(ctx, dropRestoredSQL) }
+	load := database.stage
 	if tool := (toolCopier{database, part.Tool}); part.Tool != "" {
 		load = func(ctx context.Context) error {
 			return tool.pipeDump(ctx, true, part.Tool, databasetool.Try, part.Name, tool.restoreID())
 		}
-		remove = func(ctx context.Context) error {
-			return tool.exec(ctx, nil, io.Discard, part.Tool, databasetool.Revert, part.Name, tool.restoreID())
-		}
 	}
-	if err := remove(ctx); err != nil {
+	if err := t.dropScratchDatabase(ctx, part, id); err != nil {
 		return fmt.Errorf("%w: %w", errNotChecked, err)
 	}
-	err := whileSpaceLasts(ctx, t.providerDirectory(part.Provider), loadFactor*part.Bytes, load)
-	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), trialCleanupTimeout)
+	err := t.whileLoadFits(ctx, part, load)
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), scratchCleanupTimeout)
 	defer cancel()
-	if removeErr := remove(cleanup); removeErr != nil { // the server has failed, which explains a failed load too
+	if removeErr := t.dropScratchDatabase(cleanup, part, id); removeErr != nil { // the server has failed, which explains a failed load too
 		return fmt.Errorf("%w: delete the scratch database: %w", errNotChecked, removeErr)
 	}
 	return err
+}
+
+// whileLoadFits is [whileSpaceLasts] for the load of a dump.
+func (t *task) whileLoadFits(ctx context.Context, part command.BackupPart, load func(context.Context) error) error {
+	return whileSpaceLasts(ctx, t.providerDirectory(part.Provider), loadFactor*part.Bytes, load)
+}
+
+// dropScratchDatabase deletes the copy that has been loaded under an ID, if there is one.
+func (t *task) dropScratchDatabase(ctx context.Context, part command.BackupPart, id string) error {
+	database := databaseCopier{task: t, part: part.BackupPart, id: id}
+	if part.Tool == "" {
+		return database.administer(ctx, dropRestoredSQL)
+	}
+	tool := toolCopier{database, part.Tool}
+	return tool.exec(ctx, nil, io.Discard, part.Tool, databasetool.Revert, part.Name, tool.restoreID())
 }
 
 // providerDirectory returns a provider's directory named data, or else the one with the least free space.

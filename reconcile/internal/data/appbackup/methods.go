@@ -39,6 +39,9 @@ func (s *service) apiMethods(*extension.Context) []extension.Method {
 		extension.Handle(api.BackupTrial, extension.Options{
 			Resources: extension.On("module", func(in api.ModuleRef) string { return in.Module }), Validate: extension.Valid(validateTrial),
 		}, requestTrial),
+		extension.Handle(api.BackupFind, extension.Options{
+			Resources: extension.On("module", func(in api.BackupFindIn) string { return in.Module }), Validate: extension.Valid(validateFind),
+		}, findBackup),
 		extension.Handle(api.BackupList, onModule, listWithVersions),
 		extension.Handle(api.BackupRestore, extension.Options{
 			Filtered: true, Resources: extension.OnEach("module", restoreModules), Validate: extension.Valid(validateRestore),

@@ -37,6 +37,8 @@ func validateCopy(in api.TunnelCopyIn) error {
 	switch {
 	case !path.IsAbs(in.Path) || len(in.Path) > maxPathBytes || strings.ContainsFunc(in.Path, unicode.IsControl):
 		return fmt.Errorf("%.200q is not an absolute path in the container", in.Path)
+	case in.Backup != "" && in.Upload:
+		return errors.New("a backup cannot be changed; omit --at to copy into the module")
 	case in.NoBackup && (!in.Upload || !in.Overwrite):
 		return errors.New("--no-backup applies only to a copy into a module with --overwrite")
 	}
@@ -44,6 +46,9 @@ func validateCopy(in api.TunnelCopyIn) error {
 }
 
 func (t *Streams) requestCopy(ctx context.Context, c *extension.MethodContext, in api.TunnelCopyIn) (none api.None, _ error) {
+	if in.Backup != "" {
+		return none, t.copyFromPast(ctx, c, in)
+	}
 	planned, err := t.planCopy(ctx, c, in)
 	if err != nil {
 		return none, err

@@ -17,10 +17,13 @@ import (
 type DatabaseFinder func(ctx context.Context, q extension.Queryer, ref api.DatabaseRef, operation string) (command.DatabaseGrant, string, error)
 
 func (t *Streams) databaseMethods() []extension.Method {
-	handle := func(call api.Call[api.DatabaseRef, api.None], operation string) extension.Method {
-		options := extension.Options{Secret: true, Resources: extension.On("module", func(in api.DatabaseRef) string { return in.Module })}
-		return extension.Handle(call, options, func(ctx context.Context, c *extension.MethodContext, in api.DatabaseRef) (api.None, error) {
-			return api.None{}, t.connectToDatabase(ctx, c, in, call.Action, operation, "")
+	handle := func(call api.Call[api.TunnelDatabaseIn, api.None], operation string) extension.Method {
+		options := extension.Options{Secret: true, Resources: extension.On("module", func(in api.TunnelDatabaseIn) string { return in.Module })}
+		return extension.Handle(call, options, func(ctx context.Context, c *extension.MethodContext, in api.TunnelDatabaseIn) (api.None, error) {
+			if in.Backup != "" {
+				return api.None{}, t.connectToPastDatabase(ctx, c, in, call.Action, operation)
+			}
+			return api.None{}, t.connectToDatabase(ctx, c, in.DatabaseRef, call.Action, operation, "")
 		})
 	}
 	return []extension.Method{

@@ -160,6 +160,9 @@ func (t *Streams) recheck(ctx context.Context, s *session) error {
 		if err == nil {
 			err = t.host.IAM.Decide(checkCtx, caller, s.action, s.subject())
 		}
+		if err == nil && s.grant.Past != nil {
+			err = t.host.IAM.Decide(checkCtx, caller, api.BackupRestore.Action, s.subject())
+		}
 		if err == nil && s.kind.Name == command.TunnelSSH.Name {
 			err = checkSSHAccess(checkCtx, t.host.Store, s.node)
 		}

@@ -43,6 +43,7 @@ type Config struct {
 	// RecheckInterval is how often the token and permission of each stream are checked. 0 means 20 seconds.
 	RecheckInterval time.Duration
 	FindDatabase    DatabaseFinder
+	Past            PastPlanner
 }
 
 // Streams holds the streams of one controller process.

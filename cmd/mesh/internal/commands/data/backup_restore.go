@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -28,6 +29,7 @@ const laterStepHelp = "Exit code 4 means that the data is in place but a later s
 
 func backupRestoreCommand(a *cli.App) *cobra.Command {
 	var in api.RestoreIn
+	var at atFlag
 	var keyFile string
 	command := &cobra.Command{
 		Use:   "restore MODULE [BACKUP] [--to NODE] [--from NODE] [--provider MODULE@NODE]",
@@ -35,22 +37,26 @@ func backupRestoreCommand(a *cli.App) *cobra.Command {
 		Long: "Replace a module's volumes, directories and database with a backup, by default the newest. The module\n" +
 			"is stopped meanwhile. Its present data goes into a restore point, which can undo the restore for seven days.\n" +
 			"Generated secrets return with the data. A module that has been removed is recreated with the backup's version.\n" +
-			"With --to, a database whose server is unreachable moves to that node too.\n\n" + laterStepHelp + "\n\n" +
+			"With --to, a database whose server is unreachable moves to that node too.\n\n" + atHelp + "\n\n" + laterStepHelp + "\n\n" +
 			"To restore the mesh itself, use 'mesh backup fetch' and 'mesh-genesis restore'.",
 		Example: "  mesh backup restore shop\n  mesh backup restore shop 4xw2k7abcd --only database\n  mesh backup restore shop --to n3\n" +
-			"  mesh backup restore shop-staging --from-module shop",
+			"  mesh backup restore shop --at 14:06\n  mesh backup restore shop-staging --from-module shop",
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if in.Module = args[0]; len(args) > 1 {
 				in.Backup = args[1]
 			}
+			if at.isSet() && len(args) > 1 {
+				return cli.UsageError("pass either a backup's ID or --at")
+			}
 			return withBackups(a, cmd, func(ctx context.Context, client *apiclient.Client) error {
-				return restoreData(ctx, a, client, in, keyFile)
+				return restoreData(ctx, a, client, in, at, keyFile)
 			})
 		},
 	}
 	addDestinationFlags(command, &in.MoveIn)
 	addSecretFlags(command, &in.MoveIn, &keyFile)
+	addAtFlag(command, &at, "restore")
 	command.Flags().BoolVar(&in.WithVersion, "with-version", false, "also return to the backup's build, settings, config, secrets and domains")
 	command.Flags().StringVar(&in.Only, "only", "", "restore only the files or only the database")
 	command.Flags().StringVar(&in.FromModule, "from-module", "", "restore a backup of this other module, without its config and secrets")
@@ -60,8 +66,15 @@ func backupRestoreCommand(a *cli.App) *cobra.Command {
 	return command
 }
 
-func restoreData(ctx context.Context, a *cli.App, client *apiclient.Client, in api.RestoreIn, keyFile string) error {
-	listed, err := listRestorable(ctx, a, client, in)
+func restoreData(ctx context.Context, a *cli.App, client *apiclient.Client, in api.RestoreIn, at atFlag, keyFile string) error {
+	var listed []api.DataBackup
+	var err error
+	if at.time.IsZero() {
+		in.Backup = cmp.Or(in.Backup, at.text)
+		listed, err = listRestorable(ctx, a, client, in)
+	} else {
+		in.Backup, listed, err = findRestorable(ctx, a, client, in, at)
+	}
 	if err != nil {
 		return err
 	}
@@ -78,6 +91,7 @@ func restoreData(ctx context.Context, a *cli.App, client *apiclient.Client, in a
 	for _, backup := range listed {
 		if backup.ID == plan.Backup {
 			title += fmt.Sprintf(" from backup %s of %s", backup.ID, backup.Time.UTC().Format(time.RFC3339))
+			plan.Message = strings.TrimSuffix(describeDiscarded(in, backup)+"; "+plan.Message, "; ")
 		}
 	}
 	if in.FromModule != "" {
@@ -88,6 +102,36 @@ func restoreData(ctx context.Context, a *cli.App, client *apiclient.Client, in a
 	return confirmAndChangeData(ctx, a, client, plan, change, dryRun, func() (api.BackupRun, error) {
 		return api.BackupRestore.Do(ctx, backups.AfterScheduledBackups(a, client), in)
 	})
+}
+
+// describeDiscarded names the writes that a restore removes from the module.
+func describeDiscarded(in api.RestoreIn, backup api.DataBackup) string {
+	switch {
+	case in.FromModule != "":
+		return "this discards the data that " + in.Module + " has in place of the copied parts"
+	case len(backup.Parts) == 0:
+		return "the backup has no data"
+	}
+	return fmt.Sprintf("this discards the writes to the restored data since %s (%s)", formatLocal(backup.Time), cli.TimeAgo(backup.Time))
+}
+
+// findRestorable returns the ID that a time selects, and all backups and restore points. It first reads the target, if there is one.
+func findRestorable(ctx context.Context, a *cli.App, client *apiclient.Client, in api.RestoreIn, at atFlag) (id string, all []api.DataBackup, _ error) {
+	owner := cmp.Or(in.FromModule, in.Module)
+	err := refreshBackups(ctx, a, client, owner)
+	if err != nil && !api.HasCode(err, api.CodeConflict) { // without a target, or during another run, the stored list has to do
+		return "", nil, err
+	}
+	id, err = at.find(ctx, a, client, api.BackupFindIn{Module: owner, Only: in.Only})
+	if err != nil {
+		return "", nil, err
+	}
+	listed, err := api.BackupList.Do(ctx, client, api.BackupModuleIn{Module: owner})
+	all = listed.Backups
+	for _, point := range listed.Points {
+		all = append(all, point.DataBackup)
+	}
+	return id, all, err
 }
 
 // listRestorable returns the restore point that the request names, or else reads the backups from the target.

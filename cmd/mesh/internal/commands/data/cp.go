@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/filecopy"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
@@ -26,6 +27,7 @@ const maxArchiveTrailer = 1 << 20
 
 func copyCommand(a *cli.App) *cobra.Command {
 	var in workload.CopyRequest
+	var at atFlag
 	command := &cobra.Command{
 		Use:   "cp SOURCE DESTINATION",
 		Short: "Copy files to or from a module",
@@ -33,9 +35,11 @@ func copyCommand(a *cli.App) *cobra.Command {
 			"with the path as the container sees it. A destination in a module must be in a volume or data directory.\n" +
 			"In a VM, it can be any path of the guest. With --sandbox, write :/PATH without a module.\n\n" +
 			"If a file already exists, nothing is copied unless you pass --overwrite. In a module, that first writes\n" +
-			"a restore point.",
-		Example: "  mesh cp ./uploads shop:/app/uploads\n  mesh cp shop/worker:/tmp/report.csv .\n  mesh cp --sandbox 4xw2k7abcdef ./src :/work",
-		Args:    cobra.ExactArgs(2),
+			"a restore point.\n\n" +
+			"With --at, the source is an earlier state of a volume or data directory, and the module is not affected.\n" + atHelp,
+		Example: "  mesh cp ./uploads shop:/app/uploads\n  mesh cp shop/worker:/tmp/report.csv .\n  mesh cp --sandbox 4xw2k7abcdef ./src :/work\n" +
+			"  mesh cp shop:/data/report.pdf . --at yesterday",
+		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			split, form := splitModulePath, "MODULE:/PATH"
 			if in.Sandbox != "" {
@@ -53,8 +57,19 @@ func copyCommand(a *cli.App) *cobra.Command {
 			if (from == nil) == (to == nil) || local == "" || local == "-" {
 				return cli.UsageError("expected one %s and one local path; start a local path that has a colon with ./", form)
 			}
+			if at.isSet() && in.Sandbox != "" {
+				return cli.UsageError("a sandbox has no backups; omit --at")
+			}
+			if at.isSet() && in.Upload {
+				return cli.UsageError("a backup cannot be changed; omit --at to copy into the module")
+			}
 			in.Target, in.Path = workload.ParseResourceTarget(a, remote[1], in.Node), remote[2]
 			return withBackups(a, cmd, func(ctx context.Context, client *apiclient.Client) error {
+				backup, err := at.find(ctx, a, client, api.BackupFindIn{Module: in.Module, File: &api.NeededPath{Path: in.Path, Resource: in.Resource, Node: in.Node}})
+				if err != nil {
+					return err
+				}
+				in.Backup = backup
 				result, err := transfer(ctx, client, in, local)
 				return workload.ExplainSandboxEnd(ctx, client, in.Sandbox, printCopyResult(a, in.Module, args[1], result, err))
 			})
@@ -63,6 +78,7 @@ func copyCommand(a *cli.App) *cobra.Command {
 	cmdline.AddSingleNodeFlag(command, &in.Node, "node of the replica, if the module has several")
 	command.Flags().BoolVar(&in.Overwrite, "overwrite", false, "replace the files that already exist")
 	command.Flags().BoolVar(&in.NoBackup, "no-backup", false, "write no restore point, so --overwrite cannot be undone")
+	addAtFlag(command, &at, "copy")
 	workload.AddSandboxFlag(command, &in.Sandbox, command.Args)
 	return command
 }

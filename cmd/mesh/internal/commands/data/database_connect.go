@@ -50,15 +50,27 @@ func (t databaseTunnel) url() string {
 }
 
 // withDatabaseTunnel calls use, which must serve the tunnel's port.
-func withDatabaseTunnel(a *cli.App, cmd *cobra.Command, ref api.DatabaseRef, localPort uint16, use func(context.Context, databaseTunnel) error) error {
+func withDatabaseTunnel(
+	a *cli.App, cmd *cobra.Command, ref api.DatabaseRef, at atFlag, localPort uint16, use func(context.Context, databaseTunnel) error,
+) error {
 	return withBackups(a, cmd, func(ctx context.Context, client *apiclient.Client) error {
-		session, err := workload.OpenStream(ctx, a, client, api.TunnelDatabase, ref)
+		in, err := at.findDatabase(ctx, a, client, ref)
+		if err != nil {
+			return err
+		}
+		session, err := workload.OpenStream(ctx, a, client, api.TunnelDatabase, in)
 		if err != nil {
 			return workload.StreamError(err)
 		}
 		defer session.Close()
 		tunnel := databaseTunnel{session: session}
-		if err := execForJSON(ctx, session, nil, &tunnel.DatabaseLogin); err != nil {
+		if at.isSet() {
+			remove, err := openScratch(ctx, a, session, &tunnel.DatabaseLogin)
+			if err != nil {
+				return err
+			}
+			defer remove()
+		} else if err := execForJSON(ctx, session, nil, &tunnel.DatabaseLogin); err != nil {
 			return err
 		}
 		if tunnel.ports, err = workload.ListenOnPorts("127.0.0.1", []string{fmt.Sprintf("%d:%d", localPort, tunnel.Port)}); err != nil {
@@ -80,17 +92,19 @@ func execForJSON(ctx context.Context, session *stream.Session, input io.Reader, 
 
 func databaseURLCommand(a *cli.App) *cobra.Command {
 	var ref api.DatabaseRef
+	var at atFlag
 	var port uint16
 	command := &cobra.Command{
 		Use:   "url MODULE",
 		Short: "Open a local tunnel to a module's database, and print its URL",
 		Long: "Open a tunnel from 127.0.0.1 to a module's database, and print a URL with the module's own login for a\n" +
-			"desktop client. The URL works until you interrupt the command.",
+			"desktop client. The URL works until you interrupt the command. With --at, it leads to a read-only copy of\n" +
+			"a backup, as for 'mesh database shell'.",
 		Example: "  mesh database url shop\n  mesh database url shop --provision redis --port 16379",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ref.Module = args[0]
-			return withDatabaseTunnel(a, cmd, ref, port, func(ctx context.Context, tunnel databaseTunnel) error {
+			return withDatabaseTunnel(a, cmd, ref, at, port, func(ctx context.Context, tunnel databaseTunnel) error {
 				if err := a.PrintResult(map[string]string{"url": tunnel.url()}, func() { fmt.Fprintln(a.Stdout, tunnel.url()) }); err != nil {
 					return err
 				}
@@ -100,18 +114,22 @@ func databaseURLCommand(a *cli.App) *cobra.Command {
 		},
 	}
 	addDatabaseFlags(command, &ref)
+	addAtFlag(command, &at, "read")
 	command.Flags().Uint16Var(&port, "port", 0, "local port (default: a free one)")
 	return command
 }
 
 func databaseShellCommand(a *cli.App) *cobra.Command {
 	var ref api.DatabaseRef
+	var at atFlag
 	command := &cobra.Command{
 		Use:   "shell MODULE [-- ARGUMENT…]",
 		Short: "Open psql, mariadb or redis-cli with a module's own login",
 		Long: "Run this machine's psql, mariadb (or mysql) or redis-cli on a module's database, through a tunnel and with\n" +
-			"the module's own login. Arguments after -- go to that client, and its exit code is the command's.",
-		Example: "  mesh database shell shop\n  mesh database shell shop -- -c 'TABLE orders'\n  mesh database shell shop --provision redis -- DBSIZE",
+			"the module's own login. Arguments after -- go to that client, and its exit code is the command's.\n\n" +
+			"With --at, the client opens a temporary, read-only copy of an earlier state, and the module is not affected.\n" + atHelp,
+		Example: "  mesh database shell shop\n  mesh database shell shop -- -c 'TABLE orders'\n  mesh database shell shop --provision redis -- DBSIZE\n" +
+			"  mesh database shell shop --at 14:06",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 && cmd.ArgsLenAtDash() != 1 {
 				return errors.New("expected one module; put -- before the arguments for the client")
@@ -122,12 +140,13 @@ func databaseShellCommand(a *cli.App) *cobra.Command {
 			if ref.Module = args[0]; a.Output == "json" {
 				return cli.UsageError("the client's output is not JSON; mesh database url %s -o json prints the login", ref.Module)
 			}
-			return withDatabaseTunnel(a, cmd, ref, 0, func(ctx context.Context, tunnel databaseTunnel) error {
+			return withDatabaseTunnel(a, cmd, ref, at, 0, func(ctx context.Context, tunnel databaseTunnel) error {
 				return runDatabaseClient(ctx, a, tunnel, args[1:])
 			})
 		},
 	}
 	addDatabaseFlags(command, &ref)
+	addAtFlag(command, &at, "read")
 	return command
 }
 

@@ -59,12 +59,13 @@ func inBackground(ctx context.Context, work func(context.Context)) (stop func())
 
 func databaseExportCommand(a *cli.App) *cobra.Command {
 	var ref api.DatabaseRef
+	var at atFlag
 	command := &cobra.Command{
 		Use:   "export MODULE [FILE]",
 		Short: "Write a dump of a module's database",
 		Long: "Write a dump of a module's database to FILE, or else to standard output. The module keeps running. The dump\n" +
-			"is in pg_dump's custom format, SQL for MySQL, or an RDB file for Redis. FILE is replaced only by a complete dump.",
-		Example: "  mesh database export shop > shop.dump\n  mesh database export shop shop.rdb --provision redis",
+			"is in pg_dump's custom format, SQL for MySQL, or an RDB file for Redis. FILE is replaced only by a complete dump.\n\n" + atHelp,
+		Example: "  mesh database export shop > shop.dump\n  mesh database export shop shop.rdb --provision redis\n  mesh database export shop old.dump --at 14:06",
 		Args:    cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ref.Module = args[0]
@@ -73,19 +74,24 @@ func databaseExportCommand(a *cli.App) *cobra.Command {
 				return cli.UsageError("name a file for the dump, as in mesh database export %s %[1]s.dump", ref.Module)
 			}
 			return withBackups(a, cmd, func(ctx context.Context, client *apiclient.Client) error {
-				if toFile {
-					return exportToFile(ctx, a, client, ref, args[1])
+				in, err := at.findDatabase(ctx, a, client, ref)
+				if err != nil {
+					return err
 				}
-				_, err := exportDatabase(ctx, a, client, ref, a.Stdout)
+				if toFile {
+					return exportToFile(ctx, a, client, in, args[1])
+				}
+				_, err = exportDatabase(ctx, a, client, in, a.Stdout)
 				return err
 			})
 		},
 	}
 	addDatabaseFlags(command, &ref)
+	addAtFlag(command, &at, "export")
 	return command
 }
 
-func exportToFile(ctx context.Context, a *cli.App, client *apiclient.Client, ref api.DatabaseRef, name string) error {
+func exportToFile(ctx context.Context, a *cli.App, client *apiclient.Client, ref api.TunnelDatabaseIn, name string) error {
 	if info, err := os.Lstat(name); err == nil && !info.Mode().IsRegular() {
 		return cli.UsageError("%s is not a regular file; name another, or redirect the output", name)
 	}
@@ -104,7 +110,7 @@ func exportToFile(ctx context.Context, a *cli.App, client *apiclient.Client, ref
 	return a.PrintResult(map[string]any{"file": name, "bytes": size}, func() {})
 }
 
-func exportDatabase(ctx context.Context, a *cli.App, client *apiclient.Client, ref api.DatabaseRef, to io.Writer) (size int64, err error) {
+func exportDatabase(ctx context.Context, a *cli.App, client *apiclient.Client, ref api.TunnelDatabaseIn, to io.Writer) (size int64, err error) {
 	session, err := workload.OpenStream(ctx, a, client, api.TunnelExport, ref)
 	if err != nil {
 		return 0, workload.StreamError(err)
