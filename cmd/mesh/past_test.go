@@ -246,7 +246,7 @@ func TestLongDeletedDataReturnsBesideLaterWrites(t *testing.T) {
 	c.runWithInput(t.Context(), key, nil, "backup", "target", t.TempDir(), "--key-file", "-").wantExit(exitDone)
 	c.run("backup", "schedule", "off").wantExit(exitDone)
 	c.runEverywhere("CREATE TABLE orders (id int PRIMARY KEY, customer int, item text); INSERT INTO orders VALUES (1, 7, 'it''s'), (2, 7, NULL), (3, 7, 'cup')")
-	c.run("exec", "shop", "--", "/app", "write", "/data/report[1].pdf=report").wantExit(exitDone)
+	c.run("exec", "shop", "--", "/app", "write", "/data/report[1].pdf=the figures").wantExit(exitDone)
 	c.run("backup", "run", "shop").wantExit(exitDone)
 	at := time.Now().Format(time.RFC3339Nano)
 	c.runEverywhere("DELETE FROM orders WHERE id < 3; UPDATE orders SET item = 'mug'; INSERT INTO orders VALUES (4, 7, 'later')")
@@ -266,7 +266,7 @@ func TestLongDeletedDataReturnsBesideLaterWrites(t *testing.T) {
 		t.Errorf("scratch after the commands = %q, want none", left)
 	}
 	c.wantOrders("it's null mug later")
-	c.run("exec", "shop", "--", "/app", "require", "/data/report[1].pdf", "report").wantExit(exitDone)
+	c.run("exec", "shop", "--", "/app", "cat", "/data/report[1].pdf").wantExit(exitDone).wantStdout("the figures")
 
 	c.psql("DELETE FROM orders", "--at", at).wantExit(1).wantStderr("read-only")
 	c.psql(`\connect shop`, "--at", at).wantStderr("permission denied")
