@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/json"
 	"os"
 	"os/exec"
@@ -130,7 +131,7 @@ func (c shopWithData) deployShop() {
 		m.Requires = []schema.Requirement{{Name: "postgresql"}, {Name: "mysql"}}
 		m.Secrets = map[string]string{"postgresql": "/etc/shop/postgresql", "mysql": "/etc/shop/mysql"}
 		m.Resources = []schema.Resource{{ID: "web", Type: schema.TypeContainer, Image: image, Command: []string{"idle"}, Networks: []string{"none"}}}
-		withStorage(m, 0, "past-files", "/data", false)
+		withStorage(m, 0, "files-"+strings.ToLower(rand.Text()[:8]), "/data", false)
 	}))
 	c.run("assign", "shop", "--node", "n2").wantExit(exitDone)
 	c.run("deploy", "shop", "--no-build", "-y").wantExit(exitDone)

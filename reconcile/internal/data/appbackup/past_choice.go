@@ -27,12 +27,12 @@ func (s savedState) String() string {
 	return "backup " + s.ID
 }
 
-// completed returns a time after which no change has reached the state. A backup has the time of its start, and a point that of its end.
-func (s savedState) completed() time.Time {
-	if s.point == nil && s.run != nil && s.run.Ended.After(s.Time) {
-		return s.run.Ended
+// isCompleteAt reports whether no later change can have reached the state. A backup has the time of its start, and a point that of its end.
+func (s savedState) isCompleteAt(at time.Time) bool {
+	if s.point == nil && s.run != nil && (s.run.Ended.IsZero() || s.run.Ended.After(at)) {
+		return false
 	}
-	return s.Time
+	return !s.Time.After(at)
 }
 
 // isSelectableByTime reports whether the state is one that the module's data had. Any other can be selected only by its ID.
@@ -87,7 +87,7 @@ func chooseByTime(module string, states []savedState, needed neededData, at time
 	for _, state := range states {
 		switch {
 		case !state.isSelectableByTime() || !needed.isIn(state, true):
-		case !state.completed().After(at):
+		case state.isCompleteAt(at):
 			return api.FoundBackup{ID: state.ID, Time: state.Time, Point: state.point != nil, Unfinished: found.Unfinished}, nil
 		case !state.Time.After(at):
 			found.Unfinished = state.ID

@@ -26,6 +26,7 @@ func TestChooseByTime(t *testing.T) {
 		return api.DataBackup{ID: id, Time: minute(at), Parts: []api.BackupPart{part}}
 	}
 	states := []savedState{
+		{DataBackup: saved("running", 57, volume), run: &run{}},
 		{DataBackup: saved("slow", 50, volume), run: &run{Ended: minute(55)}},
 		{DataBackup: saved("leftover", 45, volume), point: &storedPoint{Leftover: true}},
 		{DataBackup: saved("written", 40, written), point: &storedPoint{}},
@@ -41,6 +42,7 @@ func TestChooseByTime(t *testing.T) {
 	}{
 		"the last backup":                {"/data/a.pdf", 55, "slow "},
 		"not one that was being written": {"/data/a.pdf", 52, "point slow"},
+		"not one that is being written":  {"/data/a.pdf", 58, "slow running"},
 		"no point that lacks the file":   {"/data/a.pdf", 49, "point "},
 		"a point with only databases":    {"/data/a.db", 49, "databases "},
 		"no later point":                 {"/data/a.pdf", 19, "first "},
