@@ -147,7 +147,8 @@ func (c shopWithData) mariadb(script string, flags ...string) result {
 
 // sqlite leaves its writes in the WAL.
 func (c shopWithData) sqlite(script string) result {
-	return c.run("exec", "shop", "--", "sqlite3", "/data/shop.db", ".output /dev/null", ".dbconfig no_ckpt_on_close on", "PRAGMA journal_mode = WAL", ".output", script)
+	return c.run("exec", "shop", "--", "sqlite3", "/data/shop.db",
+		".output /dev/null", ".dbconfig no_ckpt_on_close on", "PRAGMA journal_mode = WAL", ".output", script)
 }
 
 func (c shopWithData) runEverywhere(script string) {

@@ -89,7 +89,7 @@ func (d *pastDownload) fetch(ctx context.Context, wanted command.PastFiles) (fil
 		place, err := d.download(ctx, wanted, 0, func(ctx context.Context, dir string) error {
 			return d.task.store.RestoreSome(ctx, part.Snapshot, dir, withJournals([]string{wanted.Within}))
 		})
-		if !errors.Is(err, errNotSaved) {
+		if _, missing := errors.AsType[notSavedError](err); !missing {
 			return place, err
 		}
 	}
@@ -98,7 +98,12 @@ func (d *pastDownload) fetch(ctx context.Context, wanted command.PastFiles) (fil
 	})
 }
 
-var errNotSaved = errors.New("choose another time, or an ID from mesh backup ls")
+// notSavedError reports a path that a download lacks.
+type notSavedError struct{ module, backup, path string }
+
+func (e notSavedError) Error() string {
+	return fmt.Sprintf("backup %s has no %s; choose another time, or an ID from mesh backup ls %s", e.backup, e.path, e.module)
+}
 
 func (d *pastDownload) download(
 	ctx context.Context, wanted command.PastFiles, expected int64, restore func(ctx context.Context, dir string) error,
@@ -113,7 +118,7 @@ func (d *pastDownload) download(
 	place, info, err := d.open(dir, wanted)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return none, fmt.Errorf("backup %s has no %s; %w %s", d.grant.Backup, wanted.Path, errNotSaved, d.grant.Module)
+		return none, notSavedError{module: d.grant.Module, backup: d.grant.Backup, path: wanted.Path}
 	case err != nil:
 		return none, fmt.Errorf("read %s: %w", wanted.Path, err)
 	case info.IsDir() && wanted.Part.DatabasesOnly:

@@ -83,7 +83,8 @@ func addScratchServer(ctx context.Context, tx pgx.Tx, grant *command.DatabaseGra
 	case grant.Part.Tool == "" || canOpen:
 	case provision == dbdump.MySQL:
 		return &api.Error{
-			Code: api.CodeUnsupported, Message: "this version of " + provider + " cannot open a backup", Remedy: "upgrade it with mesh deploy " + provider + ", or " + export,
+			Code: api.CodeUnsupported, Message: "this version of " + provider + " cannot open a backup",
+			Remedy: "upgrade it with mesh deploy " + provider + ", or " + export,
 		}
 	default:
 		return &api.Error{Code: api.CodeUnsupported, Message: provider + " cannot open a backup", Remedy: export}

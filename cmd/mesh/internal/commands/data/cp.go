@@ -65,7 +65,8 @@ func copyCommand(a *cli.App) *cobra.Command {
 			}
 			in.Target, in.Path = workload.ParseResourceTarget(a, remote[1], in.Node), remote[2]
 			return withBackups(a, cmd, func(ctx context.Context, client *apiclient.Client) error {
-				backup, err := at.find(ctx, a, client, api.BackupFindIn{Module: in.Module, File: &api.NeededPath{Path: in.Path, Resource: in.Resource, Node: in.Node}})
+				needed := &api.NeededPath{Path: in.Path, Resource: in.Resource, Node: in.Node}
+				backup, err := at.find(ctx, a, client, api.BackupFindIn{Module: in.Module, File: needed})
 				if err != nil {
 					return err
 				}
