@@ -10,7 +10,7 @@ BASE_URL is the directory that has the release's SHA256SUMS, as https://, http:/
 
   (default)  the installer and the CLI, for a mesh's first machine
   --complete also Go and the optional images, which a mesh otherwise downloads
-             from BASE_URL on first use; implied by file://
+             from BASE_URL on first use; implied by a file:// that has them
   --without-go  with apt, also the optional images, but not Go; the mesh then
              uses Go's public image, and downloads nothing from BASE_URL
   --host     the host, for a machine that joins a mesh
@@ -32,6 +32,9 @@ is_installed() { dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep -q ' insta
 
 # is_listed PREFIX SUFFIX is false for a file that earlier releases lack.
 is_listed() { grep -q "[ *]$1_.*_$2\$" SHA256SUMS; }
+
+# lacks_only_go DIR is true for a local directory with the packages that mesh setup uploads.
+lacks_only_go() { has apt-get && ls "$1"/mesh-genesis-databases_* >/dev/null 2>&1 && ! ls "$1"/mesh-genesis-complete_* >/dev/null 2>&1; }
 
 # download NAME writes a file of the release to the current directory. Some servers read + in a path as a space.
 download() {
@@ -130,6 +133,10 @@ main() {
     esac
   done
   [ -n "$base" ] || { usage >&2 && fail "BASE_URL is missing"; }
+  if [ -z "$extras" ] && lacks_only_go "${base#file://}"; then
+    extras=databases
+    warn "${base#file://} lacks the package mesh-genesis-complete, so the mesh will use Go's public image"
+  fi
   case $base in file://* | *://*@*) extras=${extras:-complete} ;; esac # builders cannot read such a URL
   case $(uname -m) in
   x86_64 | amd64) arch=amd64 ;;
@@ -149,7 +156,7 @@ main() {
     ;;
   esac
   case $role in
-  genesis) programs='mesh mesh-genesis' next='mesh-genesis install --dir /srv/mesh --address ADDRESS; for an installed mesh, mesh-genesis upgrade' ;;
+  genesis) programs='mesh mesh-genesis' next='mesh-genesis install for a new mesh, mesh-genesis restore to recover a lost one, or mesh-genesis upgrade' ;;
   host) programs=mesh-host next='mesh node invite NAME, on a machine with the CLI, prints the command that joins this one' ;;
   cli) programs=mesh next='export MESH_CONTEXT=operator.json; mesh status' ;;
   esac
