@@ -75,8 +75,12 @@ func (in *installSteps) install(ctx context.Context) error {
 	if err := in.ResolveDir(); err != nil {
 		return err
 	}
+	if files.Exists(in.Layout().RecoveringFile()) {
+		return fmt.Errorf("a recovery is unfinished in %s: repeat mesh setup --recover or mesh-genesis restore --from, "+
+			"or discard it with mesh-genesis uninstall", in.Dir)
+	}
 	if files.Exists(in.Layout().RestoreStateFile()) && !in.Layout().HandedOver() {
-		return fmt.Errorf("a restore is unfinished in %s: run mesh-genesis restore again with the same file, "+
+		return fmt.Errorf("a recovery is unfinished in %s: run mesh-genesis restore again with the same file, "+
 			"or discard it with mesh-genesis uninstall", in.Dir)
 	}
 	if files.Exists(in.Layout().MoveStateFile()) {

@@ -35,7 +35,7 @@ func (in *installSteps) importFromRelease(load func(images.Release) error) (imag
 	if err := load(release); err != nil {
 		return release, err
 	}
-	fmt.Fprintf(in.Out, "      warning: the restore continues, but Go bundles may not build: %v\n", err)
+	fmt.Fprintf(in.Out, "      warning: the recovery continues, but Go bundles may not build: %v\n", err)
 	return release, nil
 }
 

@@ -2,11 +2,16 @@ package genesis
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
+	"strings"
 
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/restore"
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
@@ -44,7 +49,7 @@ func (r *Restorer) Restore(ctx context.Context) error {
 		return err
 	}
 	if repairErr := r.Repair(ctx, RepairOptions{NewKeys: r.NewKeys}); repairErr != nil {
-		return errors.Join(err, fmt.Errorf("the mesh is restored; complete its new keys with mesh-genesis repair --new-keys: %w", repairErr))
+		return errors.Join(err, fmt.Errorf("the mesh is recovered; complete its new keys with mesh-genesis repair --new-keys: %w", repairErr))
 	}
 	return err
 }
@@ -54,6 +59,26 @@ func (r *Restorer) restore(ctx context.Context) error {
 		options := restore.Options{File: r.File, Key: r.Key, OtherKeys: r.OtherKeys, Plugins: r.Plugins, From: r.From, BackupID: r.BackupID, Lost: r.Lost}
 		return restore.Run(ctx, &s.Installation, s.restoreSteps(), options)
 	})
+}
+
+// RunStage runs the part of a recovery that mesh setup requests. The request replaces Key, From and BackupID, and its format
+// belongs to this release. Only a plan has a response.
+func (r *Restorer) RunStage(ctx context.Context, request io.Reader, response io.Writer) error {
+	var stage recovery.Request
+	if err := json.NewDecoder(request).Decode(&stage); err != nil {
+		return fmt.Errorf("read the request of mesh setup: %w", err)
+	}
+	if !slices.Contains([]recovery.Stage{recovery.StagePlan, recovery.StageStart, recovery.StageFinish}, stage.Stage) {
+		return fmt.Errorf("mesh setup has requested the unknown stage %q: use the CLI of this release", stage.Stage)
+	}
+	key, err := archive.ReadKey(strings.NewReader(stage.Key))
+	if err != nil {
+		return err
+	}
+	options := restore.Options{
+		Key: key, Plugins: r.Plugins, From: stage.Target.Location, BackupID: stage.Backup, Lost: r.Lost, Workstation: stage, Response: response,
+	}
+	return r.run(func(s *installSteps) error { return restore.Run(ctx, &s.Installation, s.restoreSteps(), options) })
 }
 
 // RestorePhases returns the names of the restore phases, in order.

@@ -1,4 +1,4 @@
-// Command mesh-genesis installs, upgrades, restores and uninstalls a mesh on its first machine.
+// Command mesh-genesis installs, upgrades, recovers and uninstalls a mesh on its first machine.
 package main
 
 import (

@@ -75,6 +75,10 @@ func (l Layout) TempDir() string { return l.Path("genesis", "tmp") }
 // if the mesh was restored from a backup.
 func (l Layout) RestoreStateFile() string { return l.Path("genesis", "restore.json") }
 
+// RecoveringFile returns the path of the file that exists from the start of a recovery from a target until the installer has
+// followed it to its end.
+func (l Layout) RecoveringFile() string { return l.Path("genesis", "recovering") }
+
 // MoveStateFile returns the path of the file that exists while the mesh is moving to external servers.
 func (l Layout) MoveStateFile() string { return l.Path("genesis", "move.json") }
 

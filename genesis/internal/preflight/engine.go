@@ -53,7 +53,7 @@ func (t Target) checkWithoutEngine() Check {
 	case existing.Engine != "":
 		return refuse("the mesh in " + t.Layout.Dir + " uses the container engine at " + existing.Engine)
 	case t.Restoring:
-		return refuse("a restore needs a container engine")
+		return refuse("a recovery needs a container engine")
 	case t.Containers || len(shipped) > 0:
 		return refuse("Mesh's packages, external servers and --foundation containers need a container engine")
 	case len(t.Toolchains) > 0:

@@ -99,7 +99,7 @@ func (r *restorer) buildControlPlane(ctx context.Context, client *registry.Clien
 		return err
 	}
 	if len(r.built) < len(modules) {
-		return fmt.Errorf("the mesh cannot start without %s: correct the build error above and repeat the restore, "+
+		return fmt.Errorf("the mesh cannot start without %s: correct the build error above and repeat the command, "+
 			"or repeat it with the release that wrote the backup", strings.Join(modules, ", "))
 	}
 	for _, result := range r.built {

@@ -3,19 +3,18 @@ package restore
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
-	"github.com/mesh-control/mesh/genesis/internal/retry"
-	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/files"
-	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -23,48 +22,79 @@ import (
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
-// ErrModulesNotRecovered ends a restore from a target that has restored only the mesh itself.
-var ErrModulesNotRecovered = errors.New("the mesh is restored, but its modules are not: an earlier release wrote the backup, " +
-	"or the restore began with --file; continue as in docs/operations/backup.md#restore-the-mesh")
+// ErrModulesNotRecovered ends a recovery from a target that has brought back only the mesh itself.
+var ErrModulesNotRecovered = errors.New("the mesh is recovered, but its modules are not: an earlier release wrote the backup, " +
+	"or the recovery began with --file; continue as in docs/operations/backup.md#restore-the-mesh")
 
-const (
-	// deferredTimeout is how long the command waits while no step can proceed. A node reconnects within two minutes.
-	deferredTimeout = 3 * time.Minute
-	invitationLife  = 4 * time.Hour
-	runPollInterval = 500 * time.Millisecond
-)
-
-// restoreFromTarget restores the mesh unless an earlier run has, and then has its controller recover the modules.
-func (r *restorer) restoreFromTarget(ctx context.Context) error {
+// recoverFromTarget starts the control plane unless an earlier run has, and then has it recover the modules. For mesh setup, it
+// runs only the requested stage.
+func (r *restorer) recoverFromTarget(ctx context.Context) error {
 	if err := r.openTarget(); err != nil {
 		return err
 	}
-	if err := files.ReadJSON(r.Layout().RestoreStateFile(), &r.state); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	running, err := r.loadRunningMesh(ctx)
+	if err != nil {
 		return err
 	}
-	restored := r.state.Recovers && cmp.Or(r.options.BackupID, r.state.AtTarget) == r.state.AtTarget
-	if restored {
-		var err error
-		if restored, err = journal.Succeeded(r.Layout(), "proof"); err != nil {
+	stage := r.options.Workstation.Stage
+	switch {
+	case stage == recovery.StagePlan:
+		return r.respondWithPlan(ctx, running)
+	case stage == recovery.StageFinish && !running:
+		return fmt.Errorf("no recovery has been started in %s", r.Dir)
+	case !running:
+		if err := r.startControlPlane(ctx); err != nil {
 			return err
 		}
-	}
-	if restored {
-		address := r.Address
-		if err := r.Load(); err != nil {
-			return err
-		}
-		if address != "" && address != r.Address {
-			return fmt.Errorf("the mesh in %s is already restored at %s: omit --address, or first run mesh-genesis uninstall", r.Dir, r.Address)
-		}
-		r.Authenticate(ctx)
+	case stage != recovery.StageFinish:
 		_, _ = r.listBackups(ctx) // finds the location for the key; useTarget reports a failure
-		return r.recoverModules(ctx)
 	}
-	err := r.downloadState(ctx)
+	client, err := r.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	if stage != recovery.StageFinish {
+		if err := r.startModuleRecovery(ctx, client); err != nil {
+			return err
+		}
+	}
+	if stage == recovery.StageStart {
+		return nil
+	}
+	return r.finishModuleRecovery(ctx, client)
+}
+
+// loadRunningMesh reports whether an earlier run has started the control plane from this backup, and then loads its installation.
+func (r *restorer) loadRunningMesh(ctx context.Context) (bool, error) {
+	if err := files.ReadJSON(r.Layout().RestoreStateFile(), &r.state); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, err
+	}
+	if !r.state.Recovers || cmp.Or(r.options.BackupID, r.state.AtTarget) != r.state.AtTarget {
+		return false, nil
+	}
+	if running, err := journal.Succeeded(r.Layout(), "proof"); err != nil || !running {
+		return false, err
+	}
+	address := r.Address
+	if err := r.Load(); err != nil {
+		return false, err
+	}
+	if address != "" && address != r.Address {
+		return false, fmt.Errorf("the mesh in %s is already recovered at %s: omit --address, or first run mesh-genesis uninstall", r.Dir, r.Address)
+	}
+	r.Authenticate(ctx)
+	return true, nil
+}
+
+func (r *restorer) startControlPlane(ctx context.Context) error {
+	plan, err := r.planRecovery(ctx)
 	defer r.target.state.Close()
 	if err != nil {
-		return fmt.Errorf("%s: %w; nothing was changed", r.options.From, err)
+		return err
+	}
+	if len(plan.Modules) > 0 {
+		plan.Print(r.Out)
 	}
 	if err := r.restoreMesh(ctx); err != nil {
 		return err
@@ -73,56 +103,130 @@ func (r *restorer) restoreFromTarget(ctx context.Context) error {
 		r.printRemainingSteps(ctx)
 		return ErrModulesNotRecovered
 	}
-	return r.recoverModules(ctx)
-}
-
-// recoverModules starts the controller's recovery, and prints its progress.
-func (r *restorer) recoverModules(ctx context.Context) error {
-	client := r.APIClient()
-	defer client.Close()
-	fmt.Fprintf(r.Out, "\nmesh %s is running at %s; recovering its modules\n", r.Mesh, r.ControllerURL())
-	if err := r.useTarget(ctx, client); err != nil {
-		return fmt.Errorf("make %s the backup target: %w", r.options.From, err)
-	}
-	run, err := api.BackupRestore.Do(ctx, client, api.RestoreIn{Module: api.MeshBackups, From: strings.Join(append([]string{r.Node}, r.options.Lost...), ",")})
-	if err != nil {
-		return fmt.Errorf("start the recovery: %w", err)
-	}
-	if err := r.inviteSilentNodes(ctx, client); err != nil {
-		return err
-	}
-	if run, err = r.followRecovery(ctx, client, run); err != nil {
-		return fmt.Errorf("%w; the controller continues, and the same command shows its progress", err)
-	}
-	fmt.Fprintln(r.Out)
-	for _, s := range run.Steps {
-		fmt.Fprintf(r.Out, "%-9s %s\n", s.State, s.Description)
-	}
-	fmt.Fprintf(r.Out, "\nthe mesh is as of %s; for a module that was launched later, run mesh backup restore MODULE\n", r.state.BackupTime.UTC().Format(time.RFC3339))
-	r.printOperators(ctx)
-	if run.State != api.RunSucceeded {
-		return fmt.Errorf("%s; deferred steps continue by themselves, and the same command repeats the failed ones", run.Message)
-	}
-	if slices.ContainsFunc(run.Steps, func(s api.BackupStep) bool { return s.State == api.StepDeferred }) {
-		fmt.Fprintln(r.Out, "the deferred nodes still need the commands above")
-	}
-	fmt.Fprintf(r.Out, "the lost modules are recovered, and backups go to %s again\nexport MESH_CONTEXT=%s\n", r.options.From, r.Layout().OperatorFile())
 	return nil
 }
 
-// useTarget gives the mesh the target's present location and credentials. A recovery that is in progress already has them.
-func (r *restorer) useTarget(ctx context.Context, client *apiclient.Client) error {
-	backups, keyErr := api.BackupShow.Do(ctx, client, api.None{})
-	status, err := api.BackupStatusShow.Do(ctx, client, api.None{})
-	if err := errors.Join(keyErr, err); err != nil {
+// planRecovery runs every check, and changes nothing. The caller must close r.target.state.
+func (r *restorer) planRecovery(ctx context.Context) (plan recovery.Plan, err error) {
+	refuse := func(err error) error { return fmt.Errorf("%s: %w; nothing was changed", r.options.From, err) }
+	if err := r.downloadState(ctx); err != nil {
+		return plan, refuse(err)
+	}
+	if err := r.checkBackupAndMachine(ctx); err != nil {
+		return plan, err
+	}
+	chosen := r.target.backups[0]
+	plan = recovery.Plan{Mesh: r.Mesh, Backup: chosen.ID, Time: chosen.Time, MeshOnly: !r.target.hasImages(), Begun: r.state.Backup != ""}
+	if plan.Fingerprint, err = readFingerprint(r.oldInstallation); err != nil {
+		return plan, err
+	}
+	confirmed := r.options.Workstation.Stage == recovery.StageStart // its plan has passed the remaining checks
+	if plan.Begun || plan.MeshOnly || confirmed {
+		return plan, nil
+	}
+	survey, err := surveyModules(ctx, r.target, r.backup, r.options.Lost, r.Out)
+	if err != nil {
+		return plan, refuse(err)
+	}
+	if err := checkSpace(r.Dir, findVolumesDirectory(ctx, r.Engine), survey.firstNodeParts()); err != nil {
+		return plan, fmt.Errorf("%w. Nothing was changed", err)
+	}
+	plan.Modules = survey.plannedModules()
+	return plan, nil
+}
+
+func (r *restorer) respondWithPlan(ctx context.Context, running bool) error {
+	describe := r.planRecovery
+	if running {
+		describe = r.describeRunningRecovery
+	}
+	plan, err := describe(ctx)
+	defer r.target.state.Close()
+	if err != nil {
 		return err
+	}
+	return json.NewEncoder(r.options.Response).Encode(plan)
+}
+
+func (r *restorer) describeRunningRecovery(ctx context.Context) (none recovery.Plan, _ error) {
+	client, err := r.connect(ctx)
+	if err != nil {
+		return none, err
+	}
+	defer client.Close()
+	list, err := api.NodeList.Do(ctx, client, api.None{})
+	if err != nil {
+		return none, err
+	}
+	return recovery.Plan{
+		Mesh: r.Mesh, Fingerprint: r.OperatorContext().Fingerprint, Backup: r.state.AtTarget, Time: r.state.BackupTime,
+		Begun: true, Rejoin: r.classifySilentNodes(list.Nodes).stranded,
+	}, nil
+}
+
+// connect returns a client that the caller must close. It selects the mesh's recovery key, because a repeated command has not
+// opened the target.
+func (r *restorer) connect(ctx context.Context) (*apiclient.Client, error) {
+	client := r.APIClient()
+	client.Patience = controlplane.Timeout // the machine may have just booted
+	backups, err := api.BackupShow.Do(ctx, client, api.None{})
+	if err != nil {
+		client.Close()
+		return nil, err
 	}
 	given := r.recoveryKeys()
 	i := slices.IndexFunc(given, func(key archive.Key) bool { return backups.Key != nil && backups.Key.Recipient == key.Recipient() })
 	if i < 0 {
-		return errors.New("--key-file is not this mesh's recovery key")
+		client.Close()
+		return nil, fmt.Errorf("--key-file is not the recovery key of the mesh in %s", r.Dir)
 	}
-	r.target.key = given[i] // a repeated command has not opened the target
+	r.target.key = given[i]
+	return client, nil
+}
+
+// startModuleRecovery starts the controller's recovery, or repeats its failed steps.
+func (r *restorer) startModuleRecovery(ctx context.Context, client *apiclient.Client) error {
+	fmt.Fprintf(r.Out, "\nmesh %s is running at %s; recovering its modules\n", r.Mesh, r.ControllerURL())
+	if err := r.useTarget(ctx, client); err != nil {
+		return fmt.Errorf("make %s the backup target: %w", r.options.From, err)
+	}
+	lost := append([]string{r.Node}, r.options.Lost...)
+	if _, err := api.BackupRestore.Do(ctx, client, api.RestoreIn{Module: api.MeshBackups, From: strings.Join(lost, ",")}); err != nil {
+		return fmt.Errorf("start the recovery: %w", err)
+	}
+	return nil
+}
+
+// finishModuleRecovery prints the progress of the controller's recovery, and its outcome.
+func (r *restorer) finishModuleRecovery(ctx context.Context, client *apiclient.Client) error {
+	list, err := api.NodeList.Do(ctx, client, api.None{})
+	if err != nil {
+		return err
+	}
+	silent := r.classifySilentNodes(list.Nodes)
+	if err := silent.invite(ctx, client, r.Out); err != nil {
+		return err
+	}
+	run, err := api.BackupRunShow.Do(ctx, client, api.BackupRunRef{Module: api.MeshBackups, ID: recovery.Run})
+	if err != nil {
+		return err
+	}
+	progress := follower{client: client, out: r.Out, key: r.target.key, node: r.Node, began: r.state.Began, expected: silent.expected}
+	if run, err = progress.follow(ctx, run); err != nil {
+		return fmt.Errorf("%w; the controller continues, and the same command shows its progress", err)
+	}
+	if err := os.RemoveAll(r.Layout().RecoveringFile()); err != nil { // the steps that remain need the operator's commands
+		return err
+	}
+	return r.printOutcome(ctx, run)
+}
+
+// useTarget gives the mesh the target's present location and credentials. A recovery that is in progress already has them.
+func (r *restorer) useTarget(ctx context.Context, client *apiclient.Client) error {
+	status, err := api.BackupStatusShow.Do(ctx, client, api.None{})
+	if err != nil {
+		return err
+	}
 	run, err := api.BackupTargetSet.Do(ctx, client, api.BackupTargetIn{
 		Target: api.BackupTarget(r.target.Target), Secret: r.target.key.TargetSecret(), Recipient: r.target.key.Recipient(), Node: r.Node,
 	})
@@ -144,80 +248,6 @@ func (r *restorer) useTarget(ctx context.Context, client *apiclient.Client) erro
 	return nil
 }
 
-// pollRun returns a run's progress after a pause. It outlasts a restart of the controller.
-func pollRun(ctx context.Context, client *apiclient.Client, run api.BackupRun) (api.BackupRun, error) {
-	if !backoff.Sleep(ctx, runPollInterval) {
-		return run, ctx.Err()
-	}
-	ctx, cancel := context.WithTimeout(ctx, controlplane.Timeout)
-	defer cancel()
-	return retry.Do(ctx, func() (api.BackupRun, error) {
-		return api.BackupRunShow.Do(ctx, client, api.BackupRunRef{Module: api.MeshBackups, ID: run.ID})
-	})
-}
-
-// inviteSilentNodes prints a join command for each node that cannot reconnect by itself.
-func (r *restorer) inviteSilentNodes(ctx context.Context, client *apiclient.Client) error {
-	list, err := api.NodeList.Do(ctx, client, api.None{})
-	if err != nil {
-		return err
-	}
-	for _, node := range list.Nodes {
-		lost := slices.Contains(r.options.Lost, node.Name)
-		if node.Name == r.Node || node.LastReport.After(r.state.Began) || (!lost && r.Address == r.state.OldAddress) {
-			continue
-		}
-		invited, err := api.NodeInvite.Do(ctx, client, api.NodeInviteIn{Node: node.Name, Rejoin: true, ValidSeconds: int(invitationLife.Seconds())})
-		if err != nil {
-			return fmt.Errorf("invite node %s: %w", node.Name, err)
-		}
-		machine := node.Name
-		if lost {
-			machine = "the machine that replaces " + node.Name
-		}
-		fmt.Fprintf(r.Out, "run on %s:\n  %s\n", machine, invited.Command)
-	}
-	return nil
-}
-
-// followRecovery prints each change of a step, until the recovery has ended or only waits.
-func (r *restorer) followRecovery(ctx context.Context, client *apiclient.Client, run api.BackupRun) (_ api.BackupRun, err error) {
-	for lastWork := time.Now(); run.State == api.RunRunning && time.Since(lastWork) < deferredTimeout; {
-		before := run.Steps
-		if run, err = pollRun(ctx, client, run); err != nil {
-			return run, err
-		}
-		if err := r.resealSecrets(ctx, client, run); err != nil {
-			return run, err
-		}
-		for _, s := range run.Steps {
-			if !slices.Contains(before, s) && s.State != api.StepPending {
-				fmt.Fprintln(r.Out, "      "+s.Description)
-			}
-			if s.State == api.StepRunning || s.State == api.StepPending {
-				lastWork = time.Now()
-			}
-		}
-	}
-	return run, nil
-}
-
-// resealSecrets gives the machine that replaces another lost node the secrets that belong to a module's data.
-func (r *restorer) resealSecrets(ctx context.Context, client *apiclient.Client, run api.BackupRun) error {
-	if len(run.Secrets) == 0 {
-		return nil
-	}
-	for _, secret := range run.Secrets {
-		fmt.Fprintf(r.Out, "      %s: secret %s goes to %s, whose key is %s\n", run.Module, secret.Name, secret.Node, pki.KeyFingerprint(secret.SealingKey))
-	}
-	resealed, err := r.target.key.Reseal(run.Module, run.Secrets)
-	if err != nil {
-		return err
-	}
-	_, err = api.BackupRestore.Do(ctx, client, api.RestoreIn{Module: api.MeshBackups, From: r.Node, Secrets: resealed})
-	return err
-}
-
 // withoutGitHost lets a phase of a recovery fail if it needs an external git host, which may have been lost too.
 func (r *restorer) withoutGitHost(run func(context.Context) (string, error)) func(context.Context) (string, error) {
 	return func(ctx context.Context) (string, error) {
@@ -235,11 +265,11 @@ func (r *restorer) withoutGitHost(run func(context.Context) (string, error)) fun
 // newRestoreState returns the state of a restore that begins now.
 func (r *restorer) newRestoreState() restoreState {
 	state := restoreState{
-		Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now()), BackupTime: r.backup.Made, Began: time.Now(), OldAddress: r.backup.Address,
+		Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now()), BackupTime: r.backupTime(), Began: time.Now(), OldAddress: r.backup.Address,
 	}
 	if r.target != nil {
-		withImages, _ := r.target.find(recovery.PartImages)
-		state.AtTarget, state.Recovers = r.target.backups[0].ID, withImages != nil
+		state.AtTarget = r.target.backups[0].ID
+		state.Recovers = r.target.hasImages()
 	}
 	return state
 }

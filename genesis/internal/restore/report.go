@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -30,7 +31,7 @@ func (r *restorer) printRemainingSteps(ctx context.Context) {
 // printRestoreSummary lists the restored data and the steps that remain for the operator.
 func (r *restorer) printRestoreSummary() {
 	printf := func(format string, arguments ...any) { fmt.Fprintf(r.Out, format+"\n", arguments...) }
-	printf("\nmesh %s is running at %s, restored to %s", r.Mesh, r.ControllerURL(), r.backup.Made.UTC().Format(time.RFC3339))
+	printf("\nmesh %s is running at %s, recovered as of %s", r.Mesh, r.ControllerURL(), r.describeBackup())
 	printf("restored  database, keys, identity of %s; %s", r.Node, strings.Join(moduleNames(r.backup.Held), ", "))
 	builtByInstaller := func(module string) bool { return files.Exists(r.Layout().ResultFile(module)) }
 	if rest := slices.DeleteFunc(moduleNames(r.backup.Rebuilt), builtByInstaller); len(rest) > 0 {
@@ -64,6 +65,30 @@ func (r *restorer) printRestoreSummary() {
 	}
 	printf("secrets   repository credentials and incoming webhook secrets are not restored: set any that you use again")
 	printf("data      module data on %s is not part of a mesh backup", r.Node)
+}
+
+// printOutcome prints each step of a recovery, and returns an error unless the lost modules are back.
+func (r *restorer) printOutcome(ctx context.Context, run api.BackupRun) error {
+	fmt.Fprintln(r.Out)
+	for _, s := range run.Steps {
+		fmt.Fprintf(r.Out, "%-9s %s\n", s.State, s.Description)
+	}
+	fmt.Fprintf(r.Out, "\nthe mesh is as of %s (backup %s); for a module that was launched later, run mesh backup restore MODULE\n",
+		r.state.BackupTime.UTC().Format(time.RFC3339), r.state.AtTarget)
+	r.printOperators(ctx)
+	if run.State != api.RunSucceeded {
+		return fmt.Errorf("%s; deferred steps continue by themselves, and the same command repeats the failed ones", run.Message)
+	}
+	fmt.Fprintf(r.Out, "the lost modules are recovered, and backups go to %s again\n", r.options.From)
+	if r.options.Workstation.Stage != "" {
+		return nil
+	}
+	fmt.Fprintln(r.Out, "\nnext: delete the recovery key, and any file with the target's credentials, from this machine")
+	if r.Address != r.state.OldAddress {
+		fmt.Fprintf(r.Out, "      point your DNS records at %s\n      on each workstation, run: mesh setup USER@%[1]s\n", cmp.Or(r.PublicAddress, r.Address))
+	}
+	fmt.Fprintf(r.Out, "      export MESH_CONTEXT=%s\n", r.Layout().OperatorFile())
+	return nil
 }
 
 // printOperators warns that the restore has undone the revocations since the backup.

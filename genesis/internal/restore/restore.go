@@ -22,6 +22,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/internal/install/prerequisites"
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
@@ -39,6 +40,9 @@ type Options struct {
 	From      string
 	BackupID  string
 	Lost      []string
+
+	Workstation recovery.Request // has no stage unless mesh setup runs the installer
+	Response    io.Writer        // receives the plan that mesh setup requests
 }
 
 // Steps are the parts of an installation that a restore repeats. They must work on the installation that [Run] receives.
@@ -100,9 +104,12 @@ func Run(ctx context.Context, in *installation.Installation, steps Steps, option
 	case (r.options.File == "") == (r.options.From == ""):
 		return errors.New("restore: pass either --from TARGET or --file BACKUP")
 	case r.options.From != "":
-		return r.restoreFromTarget(ctx)
+		return r.recoverFromTarget(ctx)
 	case r.options.BackupID != "" || len(r.options.Lost) > 0:
 		return errors.New("restore: --backup and --lost require --from")
+	}
+	if err := r.checkBackupAndMachine(ctx); err != nil {
+		return err
 	}
 	if err := r.restoreMesh(ctx); err != nil {
 		return err
@@ -111,14 +118,18 @@ func Run(ctx context.Context, in *installation.Installation, steps Steps, option
 	return nil
 }
 
-// restoreMesh restores the control plane.
-func (r *restorer) restoreMesh(ctx context.Context) error {
+// checkBackupAndMachine takes the installation's options from the backup, and changes nothing.
+func (r *restorer) checkBackupAndMachine(ctx context.Context) error {
 	started := time.Now()
 	if err := r.checkBackupAndTarget(ctx); err != nil {
 		return err
 	}
-	fmt.Fprintf(r.Out, "      backup      %7.1fs  verified: mesh %s as of %s\n",
-		time.Since(started).Seconds(), r.backup.Mesh, r.backup.Made.UTC().Format(time.RFC3339))
+	fmt.Fprintf(r.Out, "      backup      %7.1fs  verified: mesh %s as of %s\n", time.Since(started).Seconds(), r.backup.Mesh, r.describeBackup())
+	if !r.Layout().HandedOver() {
+		if err := checkOldMeshIsOff(ctx, r.oldInstallation); err != nil {
+			return err
+		}
+	}
 	r.Mesh, r.Node, r.Restoring = r.backup.Mesh, r.backup.Node, true
 	r.Foundation = cmp.Or(string(r.oldInstallation.Files["genesis/foundation"]), installation.FoundationProcesses)
 	if err := r.resolveExternalFromBackup(); err != nil {
@@ -127,9 +138,29 @@ func (r *restorer) restoreMesh(ctx context.Context) error {
 	if r.Address == "" && ports.IsLocalAddress(r.backup.Address) {
 		r.Address = r.backup.Address
 	}
-	if err := r.steps.PreflightNewInstallation(ctx); err != nil {
-		return err
+	r.Address = cmp.Or(r.Address, r.options.Workstation.DefaultAddress)
+	return r.steps.PreflightNewInstallation(ctx)
+}
+
+// backupTime returns the time that mesh backup ls shows. A backup at a target has begun before its file was written.
+func (r *restorer) backupTime() time.Time {
+	if r.target != nil {
+		return r.target.backups[0].Time
 	}
+	return r.backup.Made
+}
+
+// describeBackup returns the time and the ID that mesh backup ls shows.
+func (r *restorer) describeBackup() string {
+	id := r.backup.ID
+	if r.target != nil {
+		id = r.target.backups[0].ID
+	}
+	return fmt.Sprintf("%s (backup %s)", r.backupTime().UTC().Format(time.RFC3339), id)
+}
+
+// restoreMesh starts the control plane from a backup that has passed the checks.
+func (r *restorer) restoreMesh(ctx context.Context) error {
 	unlock, err := r.PrepareAndLockDirectory(ctx)
 	if err != nil {
 		return err
@@ -191,7 +222,7 @@ func (r *restorer) checkBackupAndTarget(ctx context.Context) error {
 	}
 	if err := files.ReadJSON(r.Layout().RestoreStateFile(), &r.state); err == nil && r.state.Backup == r.backup.ID {
 		if r.state.Recovers && r.target == nil {
-			return fmt.Errorf("restore: the restore in %s began with --from: repeat that command", r.Dir)
+			return fmt.Errorf("restore: the recovery in %s began with --from: repeat that command", r.Dir)
 		}
 		return nil
 	}
@@ -208,7 +239,7 @@ func (r *restorer) checkBackupAndTarget(ctx context.Context) error {
 			continue
 		}
 		if !ports.IsFree("127.0.0.1", port) {
-			return fmt.Errorf("restore: port %d, which the restored mesh needs, is in use: "+
+			return fmt.Errorf("restore: port %d, which the mesh in the backup needs, is in use: "+
 				"stop the process that ss -ltnp 'sport = :%d' shows. Nothing was changed", port, port)
 		}
 	}
@@ -270,6 +301,11 @@ func (r *restorer) portsRecordedInBackup() []int {
 func (r *restorer) writeRestoreState() error {
 	if r.state.Backup == "" {
 		r.state = r.newRestoreState()
+		if r.state.Recovers {
+			if err := fsutil.WriteFile(r.Layout().RecoveringFile(), nil, 0o600); err != nil {
+				return err
+			}
+		}
 		if err := fsutil.WriteJSON(r.Layout().RestoreStateFile(), r.state); err != nil {
 			return err
 		}
@@ -315,7 +351,7 @@ func (r *restorer) withArchive(fn func(*archive.Reader) error) error {
 			return err
 		}
 		if r.state.Backup != "" && summary.ID != r.state.Backup {
-			return errors.New("the backup file was replaced during the restore")
+			return errors.New("the backup file was replaced during the recovery")
 		}
 		return fn(entries)
 	})
@@ -349,7 +385,7 @@ func (r *restorer) resolveExternalFromBackup() error {
 		return err
 	}
 	if added := r.Services.Added(backedUp); len(added) > 0 {
-		return fmt.Errorf("the mesh in the backup was installed without %s: restore it as it was, then use mesh-genesis move. Nothing was changed",
+		return fmt.Errorf("the mesh in the backup was installed without %s: recover it as it was, then use mesh-genesis move. Nothing was changed",
 			strings.Join(added, ", "))
 	}
 	return nil

@@ -43,6 +43,10 @@ type backupTarget struct {
 
 // openTarget validates r.options.From. The S3 options describe that bucket, and also the registry's if they name one.
 func (r *restorer) openTarget() error {
+	if request := r.options.Workstation; request.Stage != "" {
+		r.target = &backupTarget{Target: request.Target}
+		return backupstore.CheckTarget(request.Target)
+	}
 	target, options := backupstore.Target{Location: r.options.From}, r.External
 	if !backupstore.IsDirectory(r.options.From) {
 		target.Region = options.S3Region
@@ -125,8 +129,11 @@ func (r *restorer) downloadState(ctx context.Context) error {
 	}
 	id := cmp.Or(r.options.BackupID, r.state.AtTarget)
 	i := slices.IndexFunc(backups, func(b backupstore.Backup) bool { return len(b.Parts) > 0 && b.ID == cmp.Or(id, b.ID) })
+	if i < 0 && id == "" {
+		return errors.New("the target has no backup of the mesh")
+	}
 	if i < 0 {
-		return fmt.Errorf("the target has no backup %s; mesh backup fetch lists them", cmp.Or(id, "of the mesh"))
+		return fmt.Errorf("the target has no backup %s; mesh backup fetch lists them", id)
 	}
 	t.backups = backups[i:]
 	if t.state, err = os.CreateTemp(fsutil.NearestExistingPath(r.Dir), ".mesh-backup-"); err != nil {
@@ -149,6 +156,12 @@ func (t *backupTarget) find(name string) (*backupstore.Backup, backupstore.Part)
 		}
 	}
 	return nil, backupstore.Part{}
+}
+
+// hasImages reports whether the target has what a recovery of the modules needs.
+func (t *backupTarget) hasImages() bool {
+	backup, _ := t.find(recovery.PartImages)
+	return backup != nil
 }
 
 // choosePart returns a part without a snapshot if the target has none. It warns unless the part is from the chosen backup.

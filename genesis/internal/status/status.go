@@ -44,7 +44,7 @@ func Print(ctx context.Context, dir string, installPhases, restorePhases []strin
 	phases, verb := installPhases, "install"
 	if files.Exists(l.RestoreStateFile()) {
 		phases = restorePhases
-		if !l.HandedOver() {
+		if !l.HandedOver() || files.Exists(l.RecoveringFile()) {
 			verb = "restore"
 		}
 	}
@@ -174,6 +174,9 @@ func nextStepAdvice(l layout.Layout, resumeCommand string, statuses []phaseStatu
 	}
 	if hostErr != nil {
 		return fmt.Sprintf("start the host and the mesh with: %s run --root %s --detach", l.ProgramFile("mesh-host"), l.NodeRoot())
+	}
+	if files.Exists(l.RecoveringFile()) {
+		return "the recovery is unfinished; repeat mesh setup --recover or mesh-genesis restore --from"
 	}
 	for _, r := range report.Resources {
 		if r.Message != "" {
