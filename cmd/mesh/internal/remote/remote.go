@@ -175,9 +175,14 @@ func (h *Host) Run(ctx context.Context, stdin io.Reader, stdout, stderr io.Write
 // Values runs a script, and returns what it passed to the shell function "value NAME TEXT", with spaces for newlines.
 // It logs other output only if the script fails: a server that refuses root, for example, prints which user to log in as.
 func (h *Host) Values(ctx context.Context, log io.Writer, script string, args ...string) (map[string]string, error) {
+	return h.ValuesWithInput(ctx, nil, log, script, args...)
+}
+
+// ValuesWithInput is like [Host.Values], with a standard input.
+func (h *Host) ValuesWithInput(ctx context.Context, stdin io.Reader, log io.Writer, script string, args ...string) (map[string]string, error) {
 	const define = `value() { echo; printf "mesh-value %s %s" "$1" "$2" | tr "\n" " "; echo; }; `
 	var out bytes.Buffer
-	err := h.Run(ctx, nil, &out, log, define+script, args...)
+	err := h.Run(ctx, stdin, &out, log, define+script, args...)
 	values := map[string]string{}
 	for line := range strings.Lines(out.String()) {
 		if pair, ok := strings.CutPrefix(line, "mesh-value "); ok {

@@ -43,6 +43,9 @@ type State struct {
 	FirstNode  Node                  // the installation's
 	JoinedNode Node                  // set if the machine has joined a mesh instead
 
+	FromBackup bool // the installation was started from a backup
+	Recovering bool // the installer has not followed that recovery to its end
+
 	ChangingKeys bool     // a replacement of the mesh's keys is unfinished
 	RetiredCAs   []string // the fingerprints that the mesh had before it got new keys
 }
@@ -77,6 +80,8 @@ value disk "$(df -Pk "$existing" | awk 'NR == 2 { print $4 }')"
 [ ! -d "$1/genesis" ] || value started yes
 [ ! -e "$1/genesis/adopted.json" ] || value installed yes
 grep -qs '"deferred": *true' "$1/genesis/images.json" && [ ! -e "$1/genesis/plugins.json" ] || value go yes
+[ ! -e "$1/genesis/restore.json" ] || value restored yes
+[ ! -e "$1/genesis/recovering" ] || value recovering yes
 [ ! -e "$1/genesis/key-change.json" ] || value changing yes
 [ ! -e "$1/genesis/keys/retired-cas" ] || value retired "$(tr '\n' ' ' <"$1/genesis/keys/retired-cas")"
 host=/var/lib/mesh/host
@@ -94,7 +99,8 @@ func (s *Server) Inspect(ctx context.Context) error {
 		Arch:   map[string]string{"Linux x86_64": "amd64", "Linux aarch64": "arm64"}[values["system"]],
 		HasApt: values["apt"] != "", HasInstaller: values["installer"] != "", Started: values["started"] != "", Installed: values["installed"] != "",
 		Addresses: strings.Fields(values["addresses"]), RouteAddress: values["route"], Packages: strings.Fields(values["packages"]),
-		NeedsGo:      values["installed"] != "" && values["go"] != "",
+		NeedsGo:    values["installed"] != "" && values["go"] != "",
+		FromBackup: values["restored"] != "", Recovering: values["recovering"] != "",
 		ChangingKeys: values["changing"] != "", RetiredCAs: strings.Fields(values["retired"]),
 		Listeners: parseListeners(values["listeners"]), FreeDisk: parseKiB(values["disk"]), FreeMemory: parseKiB(values["memory"]),
 	}

@@ -36,6 +36,7 @@ type ServerSetup struct {
 	Join                               string
 	upgrade, behindProxy, complete     bool
 	newKeys                            bool
+	recovery                           recoveryFlags
 	certificates                       acmeoffer.Offer
 	backup                             api.BackupTarget
 	backupFlags                        backups.TargetFlags
@@ -48,15 +49,19 @@ type ServerSetup struct {
 func setupCommand(a *cli.App) *cobra.Command {
 	s := &ServerSetup{App: a}
 	command := &cobra.Command{
-		Use:   "setup USER@HOST [--domain DOMAIN | --join NODE | --upgrade | --new-keys]",
-		Short: "Install a mesh on a server, add a server to it, or upgrade it, through SSH",
+		Use:   "setup USER@HOST [--domain DOMAIN | --join NODE | --upgrade | --new-keys | --recover TARGET]",
+		Short: "Install a mesh on a server, add a server to it, upgrade it, or recover it, through SSH",
 		Long: "Install a mesh on a server through your ssh, as root or with sudo. The command stores a context, starts\n" +
 			"the ingress, checks DNS, and offers Let's Encrypt and backups. The server needs only the ports 22, 80\n" +
 			"and 443. Other commands then use port 443, or SSH while that does not respond.\n\n" +
+			"With --recover, it brings a lost mesh back on a new server, from its backup target. It shows each\n" +
+			"module's backup and asks, rejoins the surviving nodes, updates the context, and requests each route.\n" +
+			"The recovery key is not stored on the server. See docs/operations/recovery.md.\n\n" +
 			"It is safe to repeat: it resumes, and upgrades nothing without --upgrade. With -y or without a terminal,\n" +
 			"it declines the offers that no flag accepts. For another SSH port, write ssh://USER@HOST:PORT.",
 		Example: "  mesh setup root@203.0.113.5 --domain example.org\n  mesh setup root@203.0.113.6 --join n2\n" +
-			"  mesh setup root@203.0.113.5 --upgrade --release dist\n  mesh setup root@203.0.113.5 --new-keys",
+			"  mesh setup root@203.0.113.5 --upgrade --release dist\n  mesh setup root@203.0.113.5 --new-keys\n" +
+			"  mesh setup root@203.0.113.9 --recover /mnt/backups --key-file recovery.key",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := s.checkFlags(cmd, args[0]); err != nil {
@@ -84,6 +89,8 @@ func setupCommand(a *cli.App) *cobra.Command {
 	flags.BoolVar(&s.upgrade, "upgrade", false, "upgrade the mesh that is installed on the server, with its nodes' hosts, its ingress and its databases")
 	flags.BoolVar(&s.newKeys, "new-keys", false, "replace every key and password of the mesh on the server, as after a theft, and rejoin its other nodes")
 	flags.StringVar(&s.backup.Location, "backup", "", "S3 URL, or directory on the server, for hourly backups; without --key-file, a recovery key is created")
+	flags.StringVar(&s.recovery.target, "recover", "", "recover a lost mesh from its backup `TARGET`: an S3 URL, or a directory on the server; needs --key-file")
+	flags.StringSliceVar(&s.recovery.lost, "lost", nil, "with --recover, another `NODE` that was lost, whose replacement gets its modules and data; may be repeated")
 	s.backupFlags.AddTo(command)
 	s.certificates.AddFlags(flags)
 	return command
@@ -105,8 +112,14 @@ func (s *ServerSetup) checkFlags(cmd *cobra.Command, destination string) (err er
 		return fmt.Errorf("--address %s: expected an IPv4 address", s.address)
 	case !path.IsAbs(s.dir):
 		return fmt.Errorf("--dir %s: expected an absolute path on the server", s.dir)
+	case s.recovery.target != "":
+		if err := s.recovery.readSecrets(cmd.Context(), s.App, s.backupFlags); err != nil {
+			return err
+		}
+	case len(s.recovery.lost) > 0:
+		return errors.New("--lost requires --recover")
 	case s.backup.Location == "" && s.backupFlags != backups.TargetFlags{}:
-		return errors.New("--key-file and the --s3 flags require --backup")
+		return errors.New("--key-file and the --s3 flags require --backup or --recover")
 	case s.backup.Location != "":
 		if s.backup, err = backups.ReadTargetAccess(cmd.Context(), s.App, s.backup.Location, s.backupFlags); err != nil {
 			return err
@@ -128,6 +141,12 @@ func (s *ServerSetup) checkFlagsOfMode(cmd *cobra.Command) (err error) {
 		return errors.New("--join needs the new node's name, such as n2")
 	case s.ContextPath != "":
 		return errors.New("--context applies only to --join; --name names the context of a new mesh")
+	case s.recovery.target != "":
+		allowed = []string{
+			"recover", "key-file", "s3-credentials-file", "s3-region", "s3-ca", "lost", "name", "release", "complete", "dir", "address", "public-address",
+		}
+	case cmd.Flags().Changed("recover"): // an unset variable must not install a new mesh
+		return errors.New("--recover needs the backup target, such as /mnt/backups or https://s3.example.com/BUCKET")
 	case s.newKeys:
 		allowed = []string{"new-keys", "dir"}
 	case s.upgrade:
@@ -178,6 +197,12 @@ func (s *ServerSetup) run(ctx context.Context, destination string) error {
 		return s.addNode(ctx)
 	case s.Server.JoinedNode.Name != "" && !s.Server.Started:
 		return fmt.Errorf("%s has joined a mesh as the node %s: name that mesh's first server instead", destination, s.Server.JoinedNode.Name)
+	case s.recovery.target != "":
+		return s.recoverMesh(ctx)
+	case s.Server.Recovering:
+		return &cli.ExitError{Code: cli.ExitFailed, Message: "a recovery is unfinished on " + destination + "; nothing was changed", Hints: []string{
+			"resume it with: mesh setup " + destination + " --recover TARGET --key-file KEY",
+		}}
 	case s.upgrade:
 		return s.upgradeMesh(ctx)
 	case s.newKeys:

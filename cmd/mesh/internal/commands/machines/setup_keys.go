@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -17,8 +16,6 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/backups"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
-	"github.com/mesh-control/mesh/cmd/mesh/internal/remote"
-	"github.com/mesh-control/mesh/cmd/mesh/internal/server"
 	"github.com/mesh-control/mesh/internal/protocol/newkeys"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
@@ -30,7 +27,7 @@ import (
 type keyReplacement struct {
 	*ServerSetup
 	store contexts.Store
-	nodes map[string]*server.Server // the other nodes that SSH reaches
+	nodes *nodeLogins
 }
 
 // keysResult is the JSON output of mesh setup --new-keys.
@@ -43,7 +40,7 @@ func (s *ServerSetup) replaceKeys(ctx context.Context) error {
 	if !s.Server.Installed {
 		return fmt.Errorf("no mesh is installed in %s on %s: check --dir", s.dir, s.Server.Host.Destination)
 	}
-	k := &keyReplacement{ServerSetup: s, store: contexts.UserStore(), nodes: map[string]*server.Server{}}
+	k := &keyReplacement{ServerSetup: s, store: contexts.UserStore(), nodes: newNodeLogins(s)}
 	defer k.close()
 	if s.Server.ChangingKeys {
 		s.announce("resuming the interrupted replacement")
@@ -73,9 +70,7 @@ func (k *keyReplacement) close() {
 	if k.Client != nil {
 		k.Client.Close()
 	}
-	for _, node := range k.nodes {
-		node.Host.Close()
-	}
+	k.nodes.close()
 }
 
 // pendingKeyFile holds the recovery key that replaces the keys with a fingerprint, until the replacement is complete.
@@ -138,7 +133,7 @@ func (k *keyReplacement) replaceOnServer(ctx context.Context, keyFile string) er
 	if err := status.Refusal(); err != nil {
 		return err
 	}
-	unreachable, err := k.connectToNodes(ctx, func(string) bool { return true })
+	unreachable, err := k.nodes.connect(ctx, func(string) bool { return true })
 	if err != nil {
 		return err
 	}
@@ -164,48 +159,6 @@ func (k *keyReplacement) replaceOnServer(ctx context.Context, keyFile string) er
 		return err
 	}
 	return k.connect(ctx)
-}
-
-// connectToNodes logs in to the wanted nodes besides the first, and returns those that it cannot reach. It trusts no new host key,
-// because the addresses come from a mesh whose keys may be stolen.
-func (k *keyReplacement) connectToNodes(ctx context.Context, wanted func(node string) bool) (unreachable []string, _ error) {
-	list, err := api.NodeList.Do(ctx, k.Client, api.None{})
-	if err != nil {
-		return nil, err
-	}
-	for _, node := range list.Nodes {
-		if node.Name == k.Server.FirstNode.Name || k.nodes[node.Name] != nil || !wanted(node.Name) {
-			continue
-		}
-		destination := remote.WithHost(k.Server.Host.Destination, cmp.Or(node.PublicAddress, node.Address))
-		k.announce("connecting to %s at %s", node.Name, destination)
-		if err := k.connectToNode(ctx, node, destination); err != nil {
-			fmt.Fprintf(k.Stderr, "  cannot reach %s: %v\n", node.Name, err)
-			unreachable = append(unreachable, node.Name)
-		}
-	}
-	return unreachable, ctx.Err()
-}
-
-func (k *keyReplacement) connectToNode(ctx context.Context, node api.Node, destination string) error {
-	host, err := remote.New(ctx, destination)
-	if err != nil {
-		return err
-	}
-	host.RequireKnownHost()
-	machine := &server.Server{Host: host, Dir: k.dir, Log: k.Stderr}
-	if err = k.logIn(ctx, host, io.Discard); err == nil {
-		err = machine.Inspect(ctx)
-	}
-	if err == nil && machine.JoinedNode.Name != node.Name {
-		err = fmt.Errorf("%s is not that node", destination)
-	}
-	if err != nil {
-		host.Close()
-		return err
-	}
-	k.nodes[node.Name] = machine
-	return nil
 }
 
 // complete does what follows the server's part. The pending key's file marks that as unfinished, so it is renamed last.
@@ -246,27 +199,13 @@ func (k *keyReplacement) rejoinNodes(ctx context.Context) error {
 		return err
 	}
 	awaits := func(node string) bool { return awaitsRejoin(status, node) }
-	if len(k.nodes) == 0 {
-		if _, err := k.connectToNodes(ctx, awaits); err != nil {
+	if len(k.nodes.servers) == 0 {
+		if _, err := k.nodes.connect(ctx, awaits); err != nil {
 			return err
 		}
 	}
-	list, err := api.NodeList.Do(ctx, k.Client, api.None{})
-	if err != nil {
-		return err
-	}
-	for _, node := range list.Nodes {
-		if k.nodes[node.Name] == nil || !awaits(node.Name) {
-			continue
-		}
-		joining := *k.ServerSetup
-		joining.Server = k.nodes[node.Name]
-		joining.Join = node.Name
-		if err := joining.joinServer(ctx, node); err != nil {
-			fmt.Fprintf(k.Stderr, "warning: %s has not rejoined: %v\n", node.Name, err)
-		}
-	}
-	return ctx.Err()
+	_, err = k.nodes.rejoin(ctx, awaits)
+	return err
 }
 
 func awaitsRejoin(status api.KeyStatus, node string) bool {

@@ -40,8 +40,8 @@ type setupResult struct {
 }
 
 func (s *ServerSetup) setUpMesh(ctx context.Context) error {
-	store, host := contexts.UserStore(), s.Server.Host
-	s.Name = cmp.Or(s.Name, store.NameOf(s.Server.Operator.Fingerprint), s.domain, strings.Trim(strings.ReplaceAll(host.Address, ":", "-"), "-"), "mesh")
+	store := contexts.UserStore()
+	s.Name = cmp.Or(s.Name, store.NameOf(s.Server.Operator.Fingerprint), s.domain, s.nameAfterHost())
 	if !s.Server.Started { // otherwise Save checks it, after the installer has restored a missing operator.json
 		if err := store.CheckAvailable(s.Name, ""); err != nil {
 			return err
@@ -66,12 +66,21 @@ func (s *ServerSetup) setUpMesh(ctx context.Context) error {
 		return err
 	}
 	return s.PrintResult(result, func() {
-		fmt.Fprintf(s.Stdout, "\nthe mesh is ready; its context %s is stored in %s\n", result.Context, result.File)
-		if s.ContextFile("") != result.File {
-			fmt.Fprintf(s.Stdout, "other commands still use %s; to switch: export MESH_CONTEXT=%s\n", s.ContextFile(""), s.Name)
-		}
+		s.printContext("the mesh is ready", result.File)
 		fmt.Fprintln(s.Stdout, "next: run mesh launch in your project's directory")
 	})
+}
+
+// nameAfterHost returns the name of a context whose mesh has no domain.
+func (s *ServerSetup) nameAfterHost() string {
+	return cmp.Or(strings.Trim(strings.ReplaceAll(s.Server.Host.Address, ":", "-"), "-"), "mesh")
+}
+
+func (s *ServerSetup) printContext(outcome, file string) {
+	fmt.Fprintf(s.Stdout, "\n%s; its context %s is stored in %s\n", outcome, s.Name, file)
+	if s.ContextFile("") != file {
+		fmt.Fprintf(s.Stdout, "other commands still use %s; to switch: export MESH_CONTEXT=%s\n", s.ContextFile(""), s.Name)
+	}
 }
 
 func (s *ServerSetup) installMesh(ctx context.Context) error {
@@ -171,26 +180,14 @@ func (s *ServerSetup) connectThroughSSH(ctx context.Context, store contexts.Stor
 // openIngress stores the context, and makes the ingress lead to the controller. The context comes first, so that the user can
 // examine an ingress that fails.
 func (s *ServerSetup) openIngress(ctx context.Context, store contexts.Store, file apiclient.ContextFile, result *setupResult) error {
-	shown, err := api.NodeShow.Do(ctx, s.Client, api.NodeRef{Node: s.Server.FirstNode.Name})
+	node, present, err := s.readFirstIngress(ctx)
 	if err != nil {
 		return err
-	}
-	list, err := api.AssignmentList.Do(ctx, s.Client, api.None{})
-	if err != nil {
-		return err
-	}
-	node := shown.Node
-	var present map[string]string
-	if i := slices.IndexFunc(list.Assignments, func(a api.Assignment) bool { return a.Module == schema.IngressModule && a.Node == node.Name }); i >= 0 {
-		present = list.Assignments[i].Settings
 	}
 	settings := s.ingressSettings(present)
 	httpPort, port := cmp.Or(settings["http-port"], "80"), compose.PublicIngressPort(settings)
 	behindProxy := port != cmp.Or(settings["https-port"], "443")
-	file.URL = "https://" + net.JoinHostPort(cmp.Or(s.Server.Host.Address, node.PublicAddress, node.Address), port)
-	if _, err := netip.ParseAddr(s.Server.Host.Address); err != nil && s.Server.Host.Address != "" { // the name may later lead to a CDN
-		file.IngressAddress = net.JoinHostPort(cmp.Or(node.PublicAddress, node.Address), port)
-	}
+	s.pointAtIngress(&file, node, port)
 	if err := s.SaveOwnContext(ctx, store, &file); err != nil {
 		return err
 	}
@@ -212,6 +209,37 @@ func (s *ServerSetup) openIngress(ctx context.Context, store contexts.Store, fil
 		fmt.Fprintf(s.Stderr, "warning: %v\nCommands will use SSH, but visitors need the ports too. %s\n", err, advice)
 	}
 	return nil
+}
+
+// readFirstIngress returns the first node, and the settings of its ingress. Those are nil if it has none.
+func (s *ServerSetup) readFirstIngress(ctx context.Context) (node api.Node, settings map[string]string, _ error) {
+	shown, err := api.NodeShow.Do(ctx, s.Client, api.NodeRef{Node: s.Server.FirstNode.Name})
+	if err != nil {
+		return node, nil, err
+	}
+	list, err := api.AssignmentList.Do(ctx, s.Client, api.None{})
+	if err != nil {
+		return node, nil, err
+	}
+	for _, a := range list.Assignments {
+		if a.Module == schema.IngressModule && a.Node == shown.Node.Name {
+			settings = map[string]string{}
+			maps.Copy(settings, a.Settings)
+		}
+	}
+	return shown.Node, settings, nil
+}
+
+// serverAddress returns the name or address at which this workstation reaches the first node.
+func (s *ServerSetup) serverAddress(node api.Node) string {
+	return cmp.Or(s.Server.Host.Address, node.PublicAddress, node.Address)
+}
+
+func (s *ServerSetup) pointAtIngress(file *apiclient.ContextFile, node api.Node, port string) {
+	file.URL = "https://" + net.JoinHostPort(s.serverAddress(node), port)
+	if _, err := netip.ParseAddr(s.Server.Host.Address); err != nil && s.Server.Host.Address != "" { // the name may later lead to a CDN
+		file.IngressAddress = net.JoinHostPort(cmp.Or(node.PublicAddress, node.Address), port)
+	}
 }
 
 // offerToOpenPorts does not take -y as consent, because the server may be private on purpose.
