@@ -25,6 +25,9 @@ type recordsApp struct {
 	port         int
 }
 
+// routed is the only application with a route.
+var routed = recordsApp{"shop", onGitHost, "postgresql", 8090}
+
 // write creates a version of the application on a machine, and commits it. With PostgreSQL, each run of its release job adds a record.
 func (a recordsApp) write(m machine, version string) {
 	m.t.Helper()
@@ -37,6 +40,9 @@ func (a recordsApp) write(m machine, version string) {
 	module := object{
 		"name": a.name, "artifacts": object{"app": object{"kind": "image", "dockerfile": "Dockerfile"}},
 		"own-secrets": object{"key": "/etc/" + a.name + "/key"}, "resources": []object{server},
+	}
+	if a == routed {
+		server["routes"] = []object{{"port": a.port}}
 	}
 	switch a.store {
 	case "":

@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -47,10 +48,12 @@ var recoveryLab labtest.Shared
 
 // lostMesh is what remains of a mesh whose first machine was destroyed.
 type lostMesh struct {
-	saved        string // has the directories alone and joined, each with a target and the keys
+	saved        string // has the directories alone and joined, each with a target and the keys, and release
 	s3           http.Handler
 	pages        map[recordsApp]string // at the time of the backups
 	catalogueKey string
+	context      string // the operator's
+	ended        time.Time
 }
 
 func TestRecoverLostFirstMachine(t *testing.T) {
@@ -82,15 +85,10 @@ func TestRecoverLostFirstMachine(t *testing.T) {
 	})
 	t.Run("SurvivingNode", func(t *testing.T) {
 		m, n2, n3 := lost.newMachine(t, "m6", "joined"), recoveryMachine(t, "m2"), recoveryMachine(t, "m3")
-		before, previous := n3.containerIDs(edge.name)[edge.name], ""
-		m.recoverMesh(fromDirectory, func(line string) bool {
-			if survivor, named := map[string]machine{"run on n2:": n2, "run on n3:": n3}[previous]; named {
-				survivor.shell(line)
-			}
-			previous = line
-			return false
-		})
+		before := n3.containerIDs(edge.name)[edge.name]
+		lost.recoverFromWorkstation(m, n2, n3)
 		lost.checkRecovered(m)
+		lost.checkPage(m, routed)
 		lost.checkPage(n2, remote)
 		lost.checkPage(n3, edge)
 		if after := n3.containerIDs(edge.name)[edge.name]; after != before {
@@ -114,7 +112,7 @@ func TestRecoverLostFirstMachine(t *testing.T) {
 
 func recoveryMachine(t *testing.T, name string) machine {
 	t.Helper()
-	recoveryLab.Require(t, commandTimeout, func(ctx context.Context) error { return startLab(ctx, &recoveryLab, "recover", 6) })
+	recoveryLab.Require(t, commandTimeout, func(ctx context.Context) error { return startLab(ctx, &recoveryLab, "recover", 7) })
 	m, err := recoveryLab.Lab.Machine(name)
 	must(t, err)
 	return machine{m, t}
@@ -127,7 +125,7 @@ func installAndLoseMesh(t *testing.T) lostMesh {
 	bucket := s3mem.New()
 	must(t, bucket.CreateBucket("backups"))
 	lost := lostMesh{saved: t.TempDir(), s3: gofakes3.New(bucket).Server(), pages: map[recordsApp]string{}}
-	installPackages(t, "m1", "m4", "m5", "m6") // now, because the git machine serves the release too
+	installPackages(t, "m1", "m4", "m5") // now, because the git machine serves the release too
 	m.shareGoCache()
 	m.runDocumented(installPage, installCommand)
 	for _, app := range sixApps {
@@ -154,14 +152,25 @@ mesh backup target /srv/saved/backups --key-file recovery.key; mesh backup run; 
 	n3.shell(m.shell("mesh node invite n3 2>/dev/null"))
 	remote.launch(m, git, "n2")
 	edge.launch(m, git, "n3")
+	m.shell("mesh domain default example.test; mesh assign ingress --node n1 --set pass-controller=true; mesh deploy ingress --yes")
+	routed.launch(m, git, "n1")
 	lost.pages[remote] = remote.request(n2, "saved")
-	t.Log(m.shell("mesh backup run remote; mesh backup run _mesh; du -sm /srv/saved/backups"))
+	lost.pages[routed] = routed.request(m, "saved")
+	lost.context = m.shell("cat /srv/mesh/operator.json")
+	t.Log(m.shell("mesh backup run remote; mesh backup run shop; mesh backup run _mesh; du -sm /srv/saved/backups"))
 	copyDirectory(t, m.Path("/srv/saved"), lost.saved+"/joined")
 	edge.push(m, "2")
 	m.shell("mesh deploy edge --yes")
 	lost.pages[edge] = edge.request(n3, "")
 
+	early := recoveryMachine(t, "m4")
+	copyDirectory(t, lost.saved+"/joined", early.Path("/srv/early"))
+	early.mustFail("cd /srv/early; mesh-genesis restore --dir /srv/mesh --from $PWD/backups --key-file recovery.key", "still runs at "+m.Address)
+	early.shell("rm -r /srv/early; [ ! -e /srv/mesh ]")
+
 	must(t, m.CutPower(t.Context()))
+	lost.ended = time.Now()
+	copyDirectory(t, git.Path("/srv/www/release"), lost.saved+"/release")
 	must(t, git.Kill())
 	return lost
 }
@@ -185,7 +194,7 @@ func copyDirectory(t *testing.T, from, to string) {
 	must(t, run(exec.CommandContext(t.Context(), "cp", "-a", from, to)))
 }
 
-// newMachine returns a machine that has only the packages, the keys and a target. It is turned off after the test.
+// newMachine returns a machine that has only the keys, a target and perhaps the packages. It is turned off after the test.
 func (l lostMesh) newMachine(t *testing.T, name, saved string) machine {
 	m := recoveryMachine(t, name)
 	copyDirectory(t, l.saved+"/"+saved, m.Path("/srv/saved"))
@@ -231,9 +240,15 @@ func (m machine) recoverMesh(prefix string, kill func(line string) bool) {
 	block, err := testenv.CodeBlockFrom("../../docs/"+recoveryPage, prefix)
 	must(m.t, err)
 	block = strings.NewReplacer("/mnt/backups", "/srv/saved/backups", "https://s3.example.com/backups", s3Target, "10.0.0.7", m.Address).Replace(block)
+	m.followScript("cd /srv/saved; "+block, kill)
+}
+
+// followScript runs a recovery, as [machine.recoverMesh] does.
+func (m machine) followScript(script string, kill func(line string) bool) {
+	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), commandTimeout)
 	defer cancel()
-	cmd := m.Command(ctx, "sh", "-ec", "exec 2>&1; cd /srv/saved; "+block)
+	cmd := m.Command(ctx, "sh", "-ec", "exec 2>&1; "+script)
 	out, err := cmd.StdoutPipe()
 	must(m.t, err)
 	must(m.t, cmd.Start())
