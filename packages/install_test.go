@@ -67,6 +67,33 @@ func TestInstallScript(t *testing.T) {
 	}
 }
 
+func TestInstallScriptUsesThePackagesOfALocalDirectory(t *testing.T) {
+	const programs, complete, databases = "mesh_1_amd64.deb mesh-genesis_1_amd64.deb ", "mesh-genesis-complete_1_amd64.deb ", "mesh-genesis-databases_1_amd64.deb "
+	for name, c := range map[string]struct{ present, installed string }{
+		"whole release": {programs + complete + databases, programs + complete},
+		"without Go":    {programs + databases, programs + databases},
+	} {
+		t.Run(name, func(t *testing.T) {
+			release := map[string]string{}
+			for file := range strings.FieldsSeq(programs + complete + databases) {
+				release["SHA256SUMS"] += fmt.Sprintf("%x  %s\n", sha256.Sum256([]byte(file+" ")), file)
+			}
+			for file := range strings.FieldsSeq(c.present) {
+				release[file] = file + " "
+			}
+			dir := t.TempDir()
+			for file, content := range release {
+				if err := os.WriteFile(filepath.Join(dir, file), []byte(content), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if installed, out, err := runInstallScript(t, "", false, "file://"+dir); err != nil || installed != c.installed {
+				t.Errorf("installed %q with error %v, want %q\n%s", installed, err, c.installed, out)
+			}
+		})
+	}
+}
+
 // serveRelease serves files under /v1/. Like S3, it reads + as a space.
 func serveRelease(t *testing.T, files map[string]string) string {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

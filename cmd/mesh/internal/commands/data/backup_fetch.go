@@ -25,7 +25,7 @@ func backupFetchCommand(a *cli.App) *cobra.Command {
 		Short: "Copy the mesh's own backup from a target to a file, without a running mesh",
 		Long: "Download the mesh's own backup from a target, without its images and repositories. This needs restic\n" +
 			"on this machine, and no mesh. Without -o, the command lists the backups. To recover a mesh, use\n" +
-			"'mesh-genesis restore --from' instead.",
+			"'mesh setup --recover' instead.",
 		Example: "  mesh backup fetch /mnt/backups --key-file recovery.key -o mesh.backup",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
