@@ -90,7 +90,7 @@ func setupCommand(a *cli.App) *cobra.Command {
 	flags.BoolVar(&s.newKeys, "new-keys", false, "replace every key and password of the mesh on the server, as after a theft, and rejoin its other nodes")
 	flags.StringVar(&s.backup.Location, "backup", "", "S3 URL, or directory on the server, for hourly backups; without --key-file, a recovery key is created")
 	flags.StringVar(&s.recovery.target, "recover", "", "recover a lost mesh from its backup `TARGET`: an S3 URL, or a directory on the server; needs --key-file")
-	flags.StringSliceVar(&s.recovery.lost, "lost", nil, "with --recover, another `NODE` that was lost, whose replacement gets its modules and data; may be repeated")
+	flags.StringSliceVar(&s.recovery.lost, "lost", nil, "with --recover, another `NODE` that was lost, whose replacement gets its data; may be repeated")
 	s.backupFlags.AddTo(command)
 	s.certificates.AddFlags(flags)
 	return command

@@ -16,7 +16,9 @@ import (
 )
 
 func TestRequestRouteUsesTheAddressAndAcceptsAProtectedRoute(t *testing.T) {
-	statuses := map[string]int{"shop.example.test/": http.StatusOK, "shop.example.test/admin": http.StatusUnauthorized, "down.example.test/": http.StatusBadGateway}
+	statuses := map[string]int{
+		"shop.example.test/": http.StatusOK, "shop.example.test/admin": http.StatusUnauthorized, "down.example.test/": http.StatusBadGateway,
+	}
 	ingress := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(statuses[r.Host+r.URL.Path]) }))
 	defer ingress.Close()
 	for name, status := range statuses {
