@@ -19,6 +19,9 @@ import (
 // parallelListings limits the restic processes, each of which needs about 100 MB to derive its key.
 const parallelListings = 4
 
+// allMembers is the node of a part that is a database in postgres-cluster.
+const allMembers = "*"
+
 // moduleSurvey finds the backups from which a recovery would restore the modules.
 type moduleSurvey struct {
 	target  *backupTarget
@@ -73,6 +76,10 @@ func (s *moduleSurvey) plannedModules() (planned []recovery.PlannedModule) {
 		}
 		m := recovery.PlannedModule{Name: name, Backup: backup.ID, Time: backup.Time}
 		for _, part := range backup.Parts {
+			if part.Node == allMembers {
+				m.Clustered = true
+				continue
+			}
 			nodes := &m.Surviving
 			if s.isLost(part) {
 				nodes = &m.Lost

@@ -38,6 +38,7 @@ func TestLongSurveyListsEachModuleAndRefusesAnUnreadableListing(t *testing.T) {
 	written := time.Date(2026, 12, 30, 2, 17, 0, 0, time.UTC)
 	must(store.Record(t.Context(), "n1", backupstore.Backup{ID: "first", Time: written, Parts: []backupstore.Part{
 		{Kind: api.PartDatabase, Node: "n1", Snapshot: saved.Snapshot}, {Kind: api.PartVolume, Node: "n2", Snapshot: saved.Snapshot},
+		{Kind: api.PartDatabase, Node: allMembers, Snapshot: saved.Snapshot},
 	}}))
 	mesh := archive.Summary{
 		Node: "n1", Held: []archive.Module{{Module: "controller", Repository: "mesh.git"}},
@@ -46,7 +47,9 @@ func TestLongSurveyListsEachModuleAndRefusesAnUnreadableListing(t *testing.T) {
 
 	survey, err := surveyModules(t.Context(), target, mesh, nil, io.Discard)
 	must(err)
-	want := []recovery.PlannedModule{{Name: "shop", Backup: "first", Time: written, Lost: []string{"n1"}, Surviving: []string{"n2"}}, {Name: "site"}}
+	want := []recovery.PlannedModule{
+		{Name: "shop", Backup: "first", Time: written, Lost: []string{"n1"}, Surviving: []string{"n2"}, Clustered: true}, {Name: "site"},
+	}
 	if got := survey.plannedModules(); !reflect.DeepEqual(got, want) {
 		t.Errorf("modules = %+v, want %+v", got, want)
 	}

@@ -55,6 +55,7 @@ type PlannedModule struct {
 	Time      time.Time `json:"time,omitzero"`
 	Lost      []string  `json:"lost,omitempty"`      // the lost nodes whose data is in the backup
 	Surviving []string  `json:"surviving,omitempty"` // the other nodes whose data is in it
+	Clustered bool      `json:"clustered,omitzero"`  // it has a database in postgres-cluster
 }
 
 // Print writes a table with the backup of the mesh and of each module.
@@ -79,6 +80,9 @@ func (m PlannedModule) describeData() string {
 	}
 	if len(m.Surviving) > 0 {
 		fates = append(fates, "stays on "+strings.Join(m.Surviving, ", "))
+	}
+	if m.Clustered {
+		fates = append(fates, "restored in postgres-cluster only if every member is lost")
 	}
 	return strings.Join(fates, "; ")
 }
