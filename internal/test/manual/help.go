@@ -15,7 +15,7 @@ import (
 var verbs = strings.Fields(`
 	Add Allow Apply Approve Assemble Assign Back Block Build Call Cancel Change Check Close Configure Convert Copy
 	Cordon Create Delete Deploy Disconnect End Exclude Explain Export Forward Generate Grant Import Include
-	Initialise Inspect Install Join Kill List Manage Move Open Pause Pin Poll Print Read Regenerate Release Remove
+	Initialise Inspect Install Join Kill List Manage Move Open Pause Pin Poll Print Read Recover Regenerate Release Remove
 	Renew Replace Reserve Restart Restore Resume Retry Revoke Roll Run Save Schedule Send Serve Set Show Simulate
 	Start Stop Store Suggest Suspend Trace Upgrade Use Verify Watch Write`)
 
