@@ -89,6 +89,9 @@ func (r *restorer) listBackups(ctx context.Context) (backups []backupstore.Backu
 		if !errors.Is(err, restic.ErrWrongPassword) {
 			t.Target = found.Target
 			t.store = found.Store
+			if r.options.BackupID != "" || r.state.AtTarget != "" { // only its ID selects a stale backup
+				return append(found.Backups, found.Stale...), err
+			}
 			return found.Backups, err
 		}
 	}
@@ -135,7 +138,8 @@ func (r *restorer) downloadState(ctx context.Context) error {
 	if i < 0 {
 		return fmt.Errorf("the target has no backup %s; mesh backup fetch lists them", id)
 	}
-	t.backups = backups[i:]
+	chosen := backups[i]
+	t.backups = slices.DeleteFunc(backups[i:], func(b backupstore.Backup) bool { return b.Stale && !chosen.Stale })
 	if t.state, err = os.CreateTemp(fsutil.NearestExistingPath(r.Dir), ".mesh-backup-"); err != nil {
 		return err
 	}
@@ -143,8 +147,7 @@ func (r *restorer) downloadState(ctx context.Context) error {
 		return err
 	}
 	return r.readPart(ctx, recovery.PartState, func(content io.Reader) error {
-		_, err := io.Copy(t.state, content)
-		return err
+		return archive.Join(t.state, content, t.key)
 	})
 }
 

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/backups"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/data/restic"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 func backupFetchCommand(a *cli.App) *cobra.Command {
@@ -39,7 +41,7 @@ func backupFetchCommand(a *cli.App) *cobra.Command {
 				fmt.Fprintln(a.Stderr, "warning:", warning)
 			})
 			if err == nil {
-				err = fetchFromTarget(ctx, a, found, id, to)
+				err = fetchFromTarget(ctx, a, found, key, id, to)
 			}
 			switch {
 			case errors.Is(err, restic.ErrWrongPassword):
@@ -58,7 +60,7 @@ func backupFetchCommand(a *cli.App) *cobra.Command {
 	return command
 }
 
-func fetchFromTarget(ctx context.Context, a *cli.App, found backupstore.MeshBackups, id, to string) error {
+func fetchFromTarget(ctx context.Context, a *cli.App, found backupstore.MeshBackups, key archive.Key, id, to string) error {
 	backups := found.Backups
 	if to == "" {
 		listed := listedBackups(found.Target.Location, backups)
@@ -76,8 +78,28 @@ func fetchFromTarget(ctx context.Context, a *cli.App, found backupstore.MeshBack
 	part := backups[i].Parts[0]
 	fmt.Fprintf(a.Stderr, "downloading backup %s from %s, %s\n", backups[i].ID, backups[i].Time.UTC().Format(time.RFC3339), cli.FormatBytes(part.Bytes))
 	return writeBackup(ctx, a, to, func(w io.Writer) error {
-		return found.Store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), w)
+		return downloadState(ctx, found.Store, part, key, w)
 	})
+}
+
+// downloadState writes the state part of the mesh's backup to w as a backup file.
+func downloadState(ctx context.Context, store backupstore.Store, part backupstore.Part, key archive.Key, w io.Writer) error {
+	stored, dumped := io.Pipe()
+	steps, ctx := errgroup.WithContext(ctx)
+	steps.Go(func() error {
+		err := store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), dumped)
+		dumped.CloseWithError(err)
+		return err
+	})
+	steps.Go(func() error {
+		context.AfterFunc(ctx, func() { stored.CloseWithError(context.Cause(ctx)) })
+		if err := archive.Join(w, stored, key); err != nil {
+			return err
+		}
+		_, err := io.Copy(io.Discard, stored)
+		return err
+	})
+	return steps.Wait()
 }
 
 // listedBackups converts the indexes at a target, so that they are printed like the controller's list.

@@ -1,12 +1,17 @@
 package data
 
 import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
 	"reflect"
 	"testing"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 func TestListedBackupsLoseNoField(t *testing.T) {
@@ -23,5 +28,55 @@ func TestListedBackupsLoseNoField(t *testing.T) {
 	}}}
 	if got := listedBackups(want.Location, []backupstore.Backup{stored, stored}).Backups; !reflect.DeepEqual(got, []api.DataBackup{want, want}) {
 		t.Errorf("backups = %+v, want twice %+v", got, want)
+	}
+}
+
+func writeSplitState(w io.Writer, key archive.Key) error {
+	file, err := archive.CreateSplit(w, key.Recipient(), time.Now())
+	if err != nil {
+		return err
+	}
+	if err := file.AddJSON(archive.SummaryName, archive.Summary{Format: archive.Format, Mesh: "lab"}); err != nil {
+		return err
+	}
+	if err := file.EndSecrets(); err != nil {
+		return err
+	}
+	const imageSize = 1 << 20 // more than a pipe holds
+	if err := file.Add("image", imageSize, bytes.NewReader(make([]byte, imageSize))); err != nil {
+		return err
+	}
+	return file.Close()
+}
+
+func TestFetchWritesTheStateAtATargetAsABackupFile(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	key, err := archive.NewKey()
+	must(err)
+	store := backupstore.Open(backupstore.Target{Location: t.TempDir()}, api.MeshBackups, "password", "")
+	must(store.Ensure(t.Context()))
+	write := func(_ context.Context, w io.Writer) error { return writeSplitState(w, key) }
+	saved, err := store.BackUpStream(t.Context(), backupstore.PartLabels("n1", "a"), backupstore.StreamName(api.PartMesh), write)
+	must(err)
+	part := backupstore.Part{Kind: api.PartMesh, Snapshot: saved.Snapshot}
+
+	var file bytes.Buffer
+	must(downloadState(t.Context(), store, part, key, &file))
+	entries, err := archive.Open(&file, key)
+	must(err)
+	defer entries.Close()
+	if summary, err := entries.ReadSummary(); err != nil || summary.Mesh != "lab" {
+		t.Errorf("summary = %+v with the error %v, want that of lab", summary, err)
+	}
+
+	otherKey, err := archive.NewKey()
+	must(err)
+	if err := downloadState(t.Context(), store, part, otherKey, io.Discard); !errors.Is(err, archive.ErrKey) {
+		t.Errorf("error with another key = %v, want %v", err, archive.ErrKey)
 	}
 }
