@@ -144,7 +144,9 @@ func installAndLoseMesh(t *testing.T) lostMesh {
 	t.Log(m.shell(`mkdir -p /srv/saved/backups; cd /srv/saved; mesh backup key >recovery.key
 printf 'AWS_ACCESS_KEY_ID=access\nAWS_SECRET_ACCESS_KEY=secret\n' >s3.env
 mesh backup target "$1" --key-file recovery.key --s3-credentials-file s3.env; mesh backup schedule '0 0 29 2 *'; mesh backup run
-mesh backup target /srv/saved/backups --key-file recovery.key; mesh backup run; du -sm backups`, s3Target))
+mesh backup target /srv/saved/backups --key-file recovery.key; mesh backup run
+mesh backup run _mesh # so that no backup of the new target's setting follows during the copy
+du -sm backups`, s3Target))
 	copyDirectory(t, m.Path("/srv/saved"), lost.saved+"/alone")
 
 	n2, n3 := recoveryMachine(t, "m2"), recoveryMachine(t, "m3")

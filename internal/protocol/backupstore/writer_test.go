@@ -126,7 +126,7 @@ func describeBackups(backups []Backup) string {
 }
 
 func TestStaleBackupsExpireNoOtherAndAgeOut(t *testing.T) {
-	at := func(hour time.Duration) time.Time { return firstTime.Add(hour * time.Hour) }
+	at := func(hours float64) time.Time { return firstTime.Add(time.Duration(hours * float64(time.Hour))) }
 	backups := []Backup{
 		{ID: "before", Time: at(0)}, {ID: "late1", Time: at(2)}, {ID: "new", Time: at(3), Writer: 1}, {ID: "late2", Time: at(4)}, {ID: "late3", Time: at(5)},
 	}

@@ -29,6 +29,10 @@
 //   - A working database can have a dump that does not load. The point of a restore, import or deletion therefore also keeps the
 //     database itself on the server. An undo copies that if the dump fails.
 //
+// # Reading the past
+//
+// A stream can read a backup from scratch space (past.go). Each copy is recorded before it exists, so a restarted host deletes it.
+//
 // # Imports
 //
 // A dump arrives on a stream before its restore starts, and is stored as package internal/data/dbdump has converted it. A slow or broken

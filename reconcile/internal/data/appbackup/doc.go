@@ -53,6 +53,10 @@
 // including its pointSteps, and other extensions request one through [Points]. Only a host knows its disk, so it chooses the points
 // to evict, and reports them in the result of the save.
 //
+// # Reading the past
+//
+// [Past] plans the streams that read a backup or point. They are no runs, and hold no module. chooseByTime maps a time to a state.
+//
 // # Versions
 //
 // A run's first save captures the module's version; see package moduleversion. The controller stores that record under the

@@ -67,7 +67,7 @@ func validateDestination(in api.MoveIn) error {
 	provider, node, _ := strings.Cut(in.Provider, "@")
 	switch {
 	case in.Module == api.MeshBackups:
-		return errors.New("to restore the mesh itself, use mesh-genesis restore --from TARGET")
+		return errors.New("to recover the mesh itself, use mesh setup USER@HOST --recover TARGET")
 	case dbcluster.Argument(in.Provider) == dbcluster.Module:
 	case in.Provider != "" && (!moduleName.MatchString(provider) || !moduleName.MatchString(node)):
 		return fmt.Errorf("provider %.130q: expected MODULE@NODE, such as postgres@n2, or postgres-cluster", in.Provider)

@@ -21,7 +21,7 @@ import (
 
 var errNoRecovery = &api.Error{
 	Code: api.CodeNotFound, Message: "the mesh was not restored from its backup target",
-	Remedy: "restore each module with mesh backup restore MODULE, or run mesh-genesis restore --from TARGET on a machine without a mesh",
+	Remedy: "restore each module with mesh backup restore MODULE, or run mesh setup USER@HOST --recover TARGET for a new server",
 }
 
 // readRecovery returns errNoRecovery if there is none. To change it, the caller first locks the assignments.
@@ -47,7 +47,7 @@ func isRecovery(in api.RestoreIn) bool { return in.Module == api.MeshBackups && 
 
 func validateRecovery(in api.RestoreIn) error {
 	if in != (api.RestoreIn{Module: in.Module, From: in.From, Secrets: in.Secrets}) {
-		return errors.New("a recovery takes only the lost nodes; use mesh-genesis restore --from TARGET")
+		return errors.New("a recovery takes only the lost nodes; use mesh setup USER@HOST --recover TARGET")
 	}
 	return nil
 }

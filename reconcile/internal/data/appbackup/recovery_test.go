@@ -290,7 +290,7 @@ func TestLongRecoveryGivesAReplacedNodeTheVersionAndSecretsOfItsData(t *testing.
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
 		return inventory.Rejoin(ctx, m.Context(), tx, api.NodeAddIn{Name: "n1", Address: "10.0.0.1", Identity: make([]byte, 32), SealingKey: public})
 	})
-	m.wantRecovery(api.RunRunning, "deferred shop: waiting for mesh-genesis restore to open its secrets")
+	m.wantRecovery(api.RunRunning, "deferred shop: waiting for the recovery's command to open its secrets")
 	run, in := do(m, api.BackupRunShow, api.BackupRunRef{Module: api.MeshBackups, ID: recovery.Run}), recoverLost("n2")
 	in.Secrets, err = recoveryKey.Reseal(run.Module, run.Secrets)
 	m.check(err)

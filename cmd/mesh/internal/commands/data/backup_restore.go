@@ -38,7 +38,7 @@ func backupRestoreCommand(a *cli.App) *cobra.Command {
 			"is stopped meanwhile. Its present data goes into a restore point, which can undo the restore for seven days.\n" +
 			"Generated secrets return with the data. A module that has been removed is recreated with the backup's version.\n" +
 			"With --to, a database whose server is unreachable moves to that node too.\n\n" + atHelp + "\n\n" + laterStepHelp + "\n\n" +
-			"To restore the mesh itself, use 'mesh backup fetch' and 'mesh-genesis restore'.",
+			"To recover the mesh itself, use 'mesh setup --recover'.",
 		Example: "  mesh backup restore shop\n  mesh backup restore shop 4xw2k7abcd --only database\n  mesh backup restore shop --to n3\n" +
 			"  mesh backup restore shop --at 14:06\n  mesh backup restore shop-staging --from-module shop",
 		Args: cobra.RangeArgs(1, 2),

@@ -242,8 +242,8 @@ func (r *meshRecovery) finish(ctx context.Context) error {
 		printStaleRecords(r.Stdout, r.result.DNS)
 	})
 	if len(problems) > 0 {
-		hints := append(problems, "remove the cause, and run the same command again")
-		return errors.Join(err, &cli.ExitError{Code: cli.ExitPartly, Message: "the recovery is incomplete", Hints: hints})
+		problems = append(problems, "remove the cause, and run the same command again")
+		return errors.Join(err, &cli.ExitError{Code: cli.ExitPartly, Message: "the recovery is incomplete", Hints: problems})
 	}
 	return err
 }

@@ -254,7 +254,7 @@ func (r recoverer) startRun(ctx context.Context, tx pgx.Tx, m *recoveredModule, 
 		return err
 	}
 	if m.Locked = planned.Secrets; len(m.Locked) > 0 {
-		m.set(api.StepDeferred, "waiting for mesh-genesis restore to open its secrets with the recovery key")
+		m.set(api.StepDeferred, "waiting for the recovery's command to open its secrets with the recovery key")
 		return nil
 	}
 	started, err := r.Backups.StartRestore(ctx, r.methodContext(tx), in, source)

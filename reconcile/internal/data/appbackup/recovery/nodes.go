@@ -135,7 +135,7 @@ func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node
 	case node.Lost:
 		return r.reinstall(ctx, tx, node, last)
 	case last.Restored && !HasSurvived(last) && len(last.Resources) > 0:
-		return failure("is a new machine; to restore its data, repeat mesh-genesis restore with --lost " + name)
+		return failure("is a new machine; to restore its data, repeat the recovery's command with --lost " + name)
 	default:
 		if last.Restored {
 			if _, err := r.send(ctx, tx, last, last.State, slices.Collect(maps.Keys(node.Versions))); err != nil {

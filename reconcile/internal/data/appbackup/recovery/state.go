@@ -162,7 +162,7 @@ func (r *Progress) Findings() (findings []api.Finding) {
 	warn := func(message, fix string) {
 		findings = append(findings, api.Finding{Check: "backup.recovery", Severity: extension.SeverityWarning, Message: message, Fix: fix})
 	}
-	repeat := "repeat mesh-genesis restore on " + r.FirstNode
+	repeat := "repeat mesh setup --recover, or mesh-genesis restore on " + r.FirstNode
 	if r.By == "" {
 		warn("the recovery of the modules has not been started", repeat)
 	}
