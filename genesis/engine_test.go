@@ -22,7 +22,7 @@ func TestPreflightRefusesOptionsThatConflictWithTheEngine(t *testing.T) {
 	}{
 		"containers":     {in: Installer{Engine: noengine.Name, Foundation: FoundationContainers}, want: "--foundation containers"},
 		"toolchains":     {in: Installer{Engine: noengine.Name, Toolchains: []string{"node"}}, want: "--toolchains"},
-		"restore":        {in: Installer{Engine: noengine.Name, steps: restoringSteps}, want: "a restore needs"},
+		"restore":        {in: Installer{Engine: noengine.Name, steps: restoringSteps}, want: "a recovery needs"},
 		"no checkout":    {in: Installer{Engine: noengine.Name}, want: "must be a checkout"},
 		"removed engine": {in: Installer{Engine: noengine.Name}, saved: &host.Config{Engine: socket}, want: "uses the container engine"},
 		"added too soon": {in: Installer{Engine: socket}, saved: &host.Config{}, want: "is unfinished"},
