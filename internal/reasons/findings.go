@@ -50,7 +50,7 @@ var Findings = Group{
 		{"backup.paused", "the mesh was restored; the schedule waits, so that backups of empty modules do not displace good ones",
 			"mesh backup restore MODULE; or mesh backup run MODULE, to accept its present data"},
 		{"backup.recovery", "a node or module is not back after mesh-genesis restore --from", "follow the message; repeat that command for a failed step"},
-		{"backup.replaced", "error: another mesh, such as a recovery of this one, has taken the backup target", "turn this mesh off, or take the target back with mesh backup target"},
+		{"backup.replaced", "error: another mesh, such as a recovery of this one, has taken the backup target", "turn its machine off, or take the target back with mesh backup target"},
 		{"backup.ahead", "error: a module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},
 		{"backup.incomplete", "error: a restore or move has left a module's data incomplete", "mesh backup restore MODULE"},
 		{"databases.cluster", "postgres-cluster accepts no writes, or the next failure would stop them", "mesh database ls"},

@@ -7,7 +7,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -85,7 +84,7 @@ func classify(event api.Event) alert {
 			return alert{alertRepeat, "data " + data["kind"], event.Type}
 		}
 	case "backup.succeeded":
-		if data["kind"] == recovery.Run {
+		if data["kind"] == "recovery" {
 			return alert{alertAlways, "data " + data["kind"], ""}
 		}
 		return alert{alertEnd, "data " + data["kind"], ""}

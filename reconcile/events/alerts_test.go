@@ -120,7 +120,7 @@ func TestAlertsReportEachProblemAndItsEndOnce(t *testing.T) {
 		"🟢 Job mail of shop succeeded", "🟢 A backup of shop was written", "🟢 A certificate was issued for a")
 
 	m.deliver("backup.succeeded module/_mesh kind=recovery by=anna")
-	expect("🟢 The mesh was recovered by anna")
+	expect("🟢 The recovery of the mesh by anna succeeded")
 
 	// A finding has no event of its own, and counts once it has lasted.
 	m.exec(`INSERT INTO mesh.webhook_deliveries (webhook, event, subject, body, dead) SELECT id, '', '', '{}', true FROM mesh.webhooks`)

@@ -33,8 +33,8 @@ var sentences = map[string]string{
 	"backup.succeeded kind=move":    "The data of {@} was moved[ by {by}]",
 	"backup.succeeded kind=restore": "The data of {@} was restored[ from backup {backup}][ by {by}]",
 
-	"backup.failed kind=recovery":    "The recovery of the mesh is incomplete",
-	"backup.succeeded kind=recovery": "The mesh was recovered[ by {by}]",
+	"backup.failed kind=recovery":    "The recovery of {@} is incomplete",
+	"backup.succeeded kind=recovery": "The recovery of {@}[ by {by}] succeeded",
 
 	"batch.approved":      "Batch {@} was approved",
 	"batch.cancelled":     "Batch {@} was cancelled",

@@ -24,7 +24,7 @@ var Guesses = map[string]string{
 	"mesh down":           "mesh stop MODULE stops a module's replicas",
 	"mesh init":           "mesh module init creates a module.json, mesh launch also deploys it, and mesh-genesis install creates a mesh",
 	"mesh login":          "mesh dashboard signs you in to the dashboard; the CLI reads its token from the file that --context names",
-	"mesh restore":        "mesh setup --recover or mesh-genesis restore recovers the mesh; mesh backup restore MODULE returns to a backup, and mesh rollback MODULE to a release",
+	"mesh restore":        "mesh-genesis restore or mesh setup --recover recovers the mesh; mesh backup restore MODULE returns to a backup, and mesh rollback MODULE to a release",
 	"mesh unplace":        "mesh place MODULE --replicas 0 removes a placed module from all nodes",
 	"mesh rollout status": "mesh status MODULE shows a deploy in progress, and mesh rollout ls lists background pushes",
 	"mesh rollout undo":   "mesh rollback MODULE returns to the previous release",

@@ -2,13 +2,13 @@ package appbackup
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/audit"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -32,36 +32,36 @@ var unsavedCalls = []string{
 
 // followChanges makes the mesh's own backup due once it lacks a release, or a change of access, protection, config or placement.
 func followChanges(ctx context.Context, work *extension.Run, _ string) (string, error) {
-	var changed bool
-	var last struct{ started, ended time.Time }
-	err := work.Store.QueryRow(ctx, `
-SELECT started_at, coalesce(ended_at, started_at), coalesce(ended_at IS NOT NULL AND started_at < greatest(
-    (SELECT max(pushed_at) FROM mesh.declarations),
-    (SELECT max(finished_at) FROM mesh.releases),
-    (SELECT at + $5::interval FROM mesh.audit_records WHERE outcome = $3 AND method NOT LIKE ALL($4) ORDER BY number DESC LIMIT 1)), false)
-FROM mesh.backup_runs WHERE module = $1 AND kind = $2 AND EXISTS (SELECT FROM mesh.backup_settings WHERE next_at IS NOT NULL)
-ORDER BY position DESC LIMIT 1`, api.MeshBackups, api.RunBackup, extension.AuditDone, unsavedCalls, callDuration).
-		Scan(&last.started, &last.ended, &changed)
-	if errors.Is(err, pgx.ErrNoRows) { // the first backup is the schedule's; see markFirstBackups
-		return extension.Done, nil
-	}
-	if err != nil {
-		return "", fmt.Errorf("check for changes since the mesh's backup: %w", err)
-	}
-	if !changed {
-		return extension.Done, nil
-	}
 	current, err := readOptionalSettings(ctx, work.Store)
-	if err != nil || !current.writesToTarget() {
+	if err != nil || current.Next == nil || !current.writesToTarget() {
 		return extension.Done, err
 	}
-	rested := last.ended.Add(min(last.ended.Sub(last.started), maxChangeRest))
+	runs, err := queryRuns(ctx, work.Store, `WHERE module = $1 AND kind = $2 ORDER BY position DESC LIMIT 1`, api.MeshBackups, api.RunBackup)
+	if err != nil || len(runs) == 0 { // the first backup is the schedule's; see markFirstBackups
+		return extension.Done, err
+	}
+	last := runs[0]
+	changed, err := readLastChange(ctx, work.Store)
+	if err != nil || last.State == api.RunRunning || !changed.After(last.Started) {
+		return extension.Done, err
+	}
+	rested := last.Ended.Add(min(last.Ended.Sub(last.Started), maxChangeRest))
 	return extension.Done, work.Tx(ctx, func(tx pgx.Tx) error {
 		if err := lockSettings(ctx, tx); err != nil {
 			return err
 		}
 		return addDue(ctx, tx, []string{api.MeshBackups}, rested)
 	})
+}
+
+func readLastChange(ctx context.Context, q extension.Queryer) (time.Time, error) {
+	called, err := audit.LastCall(ctx, q, unsavedCalls)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return store.Value[time.Time](ctx, q, "read the time of the last push or release",
+		`SELECT greatest($1::timestamptz, (SELECT max(pushed_at) FROM mesh.declarations), (SELECT max(finished_at) FROM mesh.releases))`,
+		called.Add(callDuration))
 }
 
 // lastOfEachHour selects the mesh's backups that stay beside the retention's. Otherwise a few changes would displace a day's backups.
