@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -185,22 +184,10 @@ func (r *restorer) readPart(ctx context.Context, name string, read func(io.Reade
 	if part.Snapshot == "" {
 		return nil
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	reader, writer := io.Pipe()
-	var download sync.WaitGroup
-	download.Go(func() {
-		writer.CloseWithError(r.target.store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), writer))
-	})
 	meter := bytemeter.New(progressInterval, func(done int64) {
 		fmt.Fprintf(r.Out, "      %s: %d of %d MiB\n", part.Name, done>>20, part.Bytes>>20)
 	})
-	err := read(io.TeeReader(reader, meter))
-	if err == nil {
-		_, err = io.Copy(io.Discard, reader) // returns restic's error, if any
-	}
-	reader.Close()
-	cancel()
-	download.Wait()
+	err := r.target.store.ReadPart(ctx, part, func(content io.Reader) error { return read(io.TeeReader(content, meter)) })
 	if err != nil {
 		return fmt.Errorf("restore the backup's %s: %w", name, err)
 	}

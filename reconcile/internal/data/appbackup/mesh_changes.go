@@ -33,7 +33,7 @@ var unsavedCalls = []string{
 // followChanges makes the mesh's own backup due once it lacks a release, or a change of access, protection, config or placement.
 func followChanges(ctx context.Context, work *extension.Run, _ string) (string, error) {
 	current, err := readOptionalSettings(ctx, work.Store)
-	if err != nil || current.Next == nil || !current.writesToTarget() {
+	if err != nil || !current.schedulesBackups() {
 		return extension.Done, err
 	}
 	runs, err := queryRuns(ctx, work.Store, `WHERE module = $1 AND kind = $2 ORDER BY position DESC LIMIT 1`, api.MeshBackups, api.RunBackup)
@@ -41,8 +41,11 @@ func followChanges(ctx context.Context, work *extension.Run, _ string) (string, 
 		return extension.Done, err
 	}
 	last := runs[0]
+	if last.State == api.RunRunning {
+		return extension.Done, nil
+	}
 	changed, err := readLastChange(ctx, work.Store)
-	if err != nil || last.State == api.RunRunning || !changed.After(last.Started) {
+	if err != nil || !changed.After(last.Started) {
 		return extension.Done, err
 	}
 	rested := last.Ended.Add(min(last.Ended.Sub(last.Started), maxChangeRest))

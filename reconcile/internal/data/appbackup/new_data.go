@@ -28,7 +28,7 @@ const (
 // has never saved, the module waits for the schedule: it may still be empty, and the operator may be about to restore it.
 func followNewData(ctx context.Context, work *extension.Run, _ string) (string, error) {
 	current, err := readOptionalSettings(ctx, work.Store)
-	if err != nil || current.Next == nil || !current.writesToTarget() {
+	if err != nil || !current.schedulesBackups() {
 		return extension.Done, err
 	}
 	p, err := newPlanner(ctx, work.Store, current)
@@ -118,13 +118,18 @@ func (p *planner) startFirstScan(ctx context.Context, c *extension.Context, tx p
 // startSearches starts a backup of each module that has no known data, but may have written some outside volumes since its last
 // report. The backup has no steps unless its scan finds any.
 func (p *planner) startSearches(ctx context.Context, c *extension.Context, tx pgx.Tx, by string) (runs []api.BackupRun, _ error) {
+	if !p.settings.hasTarget() {
+		return nil, nil
+	}
 	for _, module := range slices.Sorted(maps.Keys(p.Deployed)) {
-		_, err := p.dataToSave(module)
-		if !p.settings.hasTarget() || p.settings.excludes(module) || ownmodules.Has(module) || !api.HasCode(err, api.CodeNotFound) {
+		if p.settings.excludes(module) || ownmodules.Has(module) {
+			continue
+		}
+		if _, err := p.dataToSave(module); !api.HasCode(err, api.CodeNotFound) {
 			continue
 		}
 		r := newRun(c, module, api.RunBackup, by)
-		err = r.insertWithScan(ctx, c, tx, p)
+		err := r.insertWithScan(ctx, c, tx, p)
 		if api.HasCode(err, api.CodeConflict) { // another run has the module
 			continue
 		}

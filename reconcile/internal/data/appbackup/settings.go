@@ -88,6 +88,9 @@ func (s settings) hasTarget() bool { return s.Location != "" }
 // writesToTarget is false if the schedule writes restore points instead.
 func (s settings) writesToTarget() bool { return s.hasTarget() && s.ReplacedBy == nil }
 
+// schedulesBackups reports whether the schedule is on, and writes to the target.
+func (s settings) schedulesBackups() bool { return s.Next != nil && s.writesToTarget() }
+
 func (s settings) excludes(module string) bool {
 	return slices.ContainsFunc(s.Policy.Exclude, func(pattern string) bool {
 		matched, _ := path.Match(pattern, module) // validated when it was stored

@@ -50,7 +50,7 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	}
 	out.LocalTo = current.LocalTo
 	out.ReplacedBy = current.ReplacedBy
-	if out.Location, out.Policy = current.Location, current.Policy; current.Next != nil && current.writesToTarget() {
+	if out.Location, out.Policy = current.Location, current.Policy; current.schedulesBackups() {
 		out.Next = *current.Next
 	}
 	p, err := newPlanner(ctx, c.Tx, current)

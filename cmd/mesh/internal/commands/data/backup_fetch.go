@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/backups"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
@@ -84,22 +83,7 @@ func fetchFromTarget(ctx context.Context, a *cli.App, found backupstore.MeshBack
 
 // downloadState writes the state part of the mesh's backup to w as a backup file.
 func downloadState(ctx context.Context, store backupstore.Store, part backupstore.Part, key archive.Key, w io.Writer) error {
-	stored, dumped := io.Pipe()
-	steps, ctx := errgroup.WithContext(ctx)
-	steps.Go(func() error {
-		err := store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), dumped)
-		dumped.CloseWithError(err)
-		return err
-	})
-	steps.Go(func() error {
-		context.AfterFunc(ctx, func() { stored.CloseWithError(context.Cause(ctx)) })
-		if err := archive.Join(w, stored, key); err != nil {
-			return err
-		}
-		_, err := io.Copy(io.Discard, stored)
-		return err
-	})
-	return steps.Wait()
+	return store.ReadPart(ctx, part, func(stored io.Reader) error { return archive.Join(w, stored, key) })
 }
 
 // listedBackups converts the indexes at a target, so that they are printed like the controller's list.
