@@ -25,8 +25,11 @@ type recordsApp struct {
 	port         int
 }
 
-// routed is the only application with a route.
-var routed = recordsApp{"shop", onGitHost, "postgresql", 8090}
+// The applications with a route.
+var (
+	routed    = recordsApp{"shop", onGitHost, "postgresql", 8090}
+	staffOnly = recordsApp{"staff", onGitHost, "", 8091}
+)
 
 // write creates a version of the application on a machine, and commits it. With PostgreSQL, each run of its release job adds a record.
 func (a recordsApp) write(m machine, version string) {
@@ -41,7 +44,7 @@ func (a recordsApp) write(m machine, version string) {
 		"name": a.name, "artifacts": object{"app": object{"kind": "image", "dockerfile": "Dockerfile"}},
 		"own-secrets": object{"key": "/etc/" + a.name + "/key"}, "resources": []object{server},
 	}
-	if a == routed {
+	if a == routed || a == staffOnly {
 		server["routes"] = []object{{"port": a.port}}
 	}
 	switch a.store {

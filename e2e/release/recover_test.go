@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,8 +27,10 @@ const (
 	recoveryPage  = "operations/recovery.md"
 	s3Address     = "127.0.0.1:9000"
 	s3Target      = "http://" + s3Address + "/backups"
+	joinedBucket  = "http://" + s3Address + "/joined"
 	fromDirectory = "mesh-genesis restore --dir /srv/mesh --from /mnt/backups"
 	fromS3        = "mesh-genesis restore --dir /srv/mesh --from https://"
+	routePassword = "for-staff-only"
 
 	hashCatalogueKey = "sha256sum /srv/mesh/node/var/lib/mesh/catalogue/key"
 )
@@ -37,7 +40,7 @@ var (
 	rolledBack = recordsApp{"orders", onGitHost, "postgresql", 8082}
 	notes      = recordsApp{"notes", hosted, "volume", 8083}
 	private    = recordsApp{"kv", onGitHost, "redis", 8085} // its repository has a credential
-	sixApps    = []recordsApp{bank, rolledBack, notes, {"wiki", onGitHost, "mysql", 8084}, private, {"site", snapshot, "", 8086}}
+	firstApps  = []recordsApp{bank, rolledBack, notes, {"wiki", onGitHost, "mysql", 8084}, private, {"site", snapshot, "", 8086}, routed}
 
 	remote = recordsApp{"remote", onGitHost, "postgresql", 8087} // on n2, with its database on n1
 	edge   = recordsApp{"edge", onGitHost, "", 8088}             // on n3, and updated after the backup
@@ -48,8 +51,10 @@ var recoveryLab labtest.Shared
 
 // lostMesh is what remains of a mesh whose first machine was destroyed.
 type lostMesh struct {
-	saved        string // has the directories alone and joined, each with a target and the keys, and release
+	saved        string // has the directory alone, with a target and the keys, and release
 	s3           http.Handler
+	alerts       *requestLog
+	writers      []*steadyWriter
 	pages        map[recordsApp]string // at the time of the backups
 	catalogueKey string
 	context      string // the operator's
@@ -58,16 +63,24 @@ type lostMesh struct {
 
 func TestRecoverLostFirstMachine(t *testing.T) {
 	lost := installAndLoseMesh(t)
-	t.Run("Directory", func(t *testing.T) {
-		m := lost.newMachine(t, "m4", "alone")
+	t.Run("OnTheServer", func(t *testing.T) {
+		m := lost.newMachine(t, "m4")
+		m.shell("rm -r /srv/saved/backups")
+		m.serve(s3Address, lost.s3)
 		m.mustFail("mesh-genesis restore --dir /srv/mesh --from /srv --key-file /srv/saved/recovery.key", "nothing was changed")
 		for _, interruptAt := range []string{" modules ", ": download "} {
-			m.recoverMesh(fromDirectory, func(line string) bool { return strings.Contains(line, interruptAt) })
+			m.recoverMesh(fromS3, func(line string) bool {
+				if !strings.Contains(line, interruptAt) {
+					return false
+				}
+				must(t, m.Signal(t.Context(), "KILL", "mesh-genesis"))
+				return true
+			})
 		}
-		m.recoverMesh(fromDirectory, nil)
+		m.recoverMesh(fromS3, nil)
 		lost.checkRecovered(m)
 
-		m.recoverMesh(fromDirectory, nil)
+		m.recoverMesh(fromS3, nil)
 		if page := notes.request(m, ""); !strings.Contains(page, "recovered") {
 			t.Errorf("repeating the command has discarded a write:\n%s", page)
 		}
@@ -76,19 +89,23 @@ func TestRecoverLostFirstMachine(t *testing.T) {
 		t.Log(m.shell("mesh deploy notes --yes; mesh backup run notes"))
 		recordsApp{"later", snapshot, "", 8089}.launch(m, m, "n1") // on the git server's new address
 	})
-	t.Run("S3", func(t *testing.T) {
-		m := lost.newMachine(t, "m5", "alone")
-		m.shell("rm -r /srv/saved/backups")
-		m.serveOnLoopback(lost.s3)
-		m.recoverMesh(fromS3, nil)
+	t.Run("KilledAtEachStep", func(t *testing.T) {
+		m := lost.newMachine(t, "m5")
+		lost.recoverFromDirectory(m)
+		lost.checkReports(m)
 		lost.checkRecovered(m)
 	})
 	t.Run("SurvivingNode", func(t *testing.T) {
-		m, n2, n3 := lost.newMachine(t, "m6", "joined"), recoveryMachine(t, "m2"), recoveryMachine(t, "m3")
+		m := lost.newMachine(t, "m6")
+		n2 := recoveryMachine(t, "m2")
+		n3 := recoveryMachine(t, "m3")
+		m.shell("rm -r /srv/saved/backups")
+		m.serve(s3Address, lost.s3)
 		before := n3.containerIDs(edge.name)[edge.name]
-		lost.recoverFromWorkstation(m, n2, n3)
-		lost.checkRecovered(m)
-		lost.checkPage(m, routed)
+		lost.recoverFromBucket(m, n2, n3)
+		lost.checkReports(m)
+		lost.checkRecovered(m, lost.writers...)
+		m.checkProtected(staffOnly)
 		lost.checkPage(n2, remote)
 		lost.checkPage(n3, edge)
 		if after := n3.containerIDs(edge.name)[edge.name]; after != before {
@@ -107,12 +124,13 @@ func TestRecoverLostFirstMachine(t *testing.T) {
 		if page := private.request(m, ""); !strings.HasPrefix(page, "version 2") {
 			t.Errorf("the page after a deploy from the git host:\n%s\nwant version 2", page)
 		}
+		lost.checkOldServer(recoveryMachine(t, "m1"))
 	})
 }
 
 func recoveryMachine(t *testing.T, name string) machine {
 	t.Helper()
-	recoveryLab.Require(t, commandTimeout, func(ctx context.Context) error { return startLab(ctx, &recoveryLab, "recover", 7) })
+	recoveryLab.Require(t, commandTimeout, func(ctx context.Context) error { return startLab(ctx, &recoveryLab, "recover", 8) })
 	m, err := recoveryLab.Lab.Machine(name)
 	must(t, err)
 	return machine{m, t}
@@ -124,23 +142,26 @@ func installAndLoseMesh(t *testing.T) lostMesh {
 	defer m.logStateIfFailed()
 	bucket := s3mem.New()
 	must(t, bucket.CreateBucket("backups"))
-	lost := lostMesh{saved: t.TempDir(), s3: gofakes3.New(bucket).Server(), pages: map[recordsApp]string{}}
-	installPackages(t, "m1", "m4", "m5") // now, because the git machine serves the release too
+	must(t, bucket.CreateBucket("joined"))
+	lost := lostMesh{saved: t.TempDir(), s3: gofakes3.New(bucket).Server(), alerts: &requestLog{}, pages: map[recordsApp]string{}}
+	installPackages(t, "m1", "m4", "m8") // now, because the git machine serves the release too
 	m.shareGoCache()
 	m.runDocumented(installPage, installCommand)
-	for _, app := range sixApps {
+	m.shell("mesh domain default example.test; mesh assign ingress --node n1 --set pass-controller=true; mesh deploy ingress --yes")
+	for _, app := range firstApps {
 		app.launch(m, git, "n1")
 	}
 	rolledBack.push(m, "2")
 	m.shell("mesh deploy orders --yes; mesh rollback orders --yes")
 	bank.push(m, "undeployed")
-	for _, app := range sixApps {
+	for _, app := range firstApps {
 		lost.pages[app] = app.request(m, "saved")
 	}
 	m.shell(`echo token | mesh repo credential "http://$1/kv.git" --token-file -`, git.Address)
 	lost.catalogueKey = m.shell(hashCatalogueKey)
+	m.shell(`mesh webhook add "$1" --format slack`, recoveryMachine(t, "m7").receiveAlerts(lost.alerts))
 
-	m.serveOnLoopback(lost.s3)
+	stopS3 := m.serve(s3Address, lost.s3)
 	t.Log(m.shell(`mkdir -p /srv/saved/backups; cd /srv/saved; mesh backup key >recovery.key
 printf 'AWS_ACCESS_KEY_ID=access\nAWS_SECRET_ACCESS_KEY=secret\n' >s3.env
 mesh backup target "$1" --key-file recovery.key --s3-credentials-file s3.env; mesh backup schedule '0 0 29 2 *'; mesh backup run
@@ -154,24 +175,34 @@ du -sm backups`, s3Target))
 	n3.shell(m.shell("mesh node invite n3 2>/dev/null"))
 	remote.launch(m, git, "n2")
 	edge.launch(m, git, "n3")
-	m.shell("mesh domain default example.test; mesh assign ingress --node n1 --set pass-controller=true; mesh deploy ingress --yes")
-	routed.launch(m, git, "n1")
+	staffOnly.launch(m, git, "n1")
 	lost.pages[remote] = remote.request(n2, "saved")
-	lost.pages[routed] = routed.request(m, "saved")
 	lost.context = m.shell("cat /srv/mesh/operator.json")
-	t.Log(m.shell("mesh backup run remote; mesh backup run shop; mesh backup run _mesh; du -sm /srv/saved/backups"))
-	copyDirectory(t, m.Path("/srv/saved"), lost.saved+"/joined")
+	t.Log(m.shell("mesh backup run remote; mesh backup run _mesh"))
+
+	early := recoveryMachine(t, "m8")
+	copyDirectory(t, m.Path("/srv/saved"), early.Path("/srv/saved"))
+	early.mustFail("cd /srv/saved; mesh-genesis restore --dir /srv/mesh --from $PWD/backups --key-file recovery.key", "still runs at "+m.Address)
+	early.shell("[ ! -e /srv/mesh ]")
+
+	t.Log(m.shell(`cd /srv/saved; mesh backup target "$1" --key-file recovery.key --s3-credentials-file s3.env; mesh backup run`, joinedBucket))
+	lost.writers = []*steadyWriter{m.writeSteadily(routed), m.writeSteadily(notes)}
+	for _, w := range lost.writers {
+		w.backUp(m)
+	}
+	m.shell(`echo "$1" | mesh route protect staff --user team --deploy -y`, routePassword)
+	protected := time.Now()
+	testenv.Eventually(t, 2*time.Minute, "a backup of the protection", func() bool { return m.newestMeshBackup("").After(protected) })
+	stopS3() // so that no backup has the next change
 	edge.push(m, "2")
 	m.shell("mesh deploy edge --yes")
 	lost.pages[edge] = edge.request(n3, "")
 
-	early := recoveryMachine(t, "m4")
-	copyDirectory(t, lost.saved+"/joined", early.Path("/srv/early"))
-	early.mustFail("cd /srv/early; mesh-genesis restore --dir /srv/mesh --from $PWD/backups --key-file recovery.key", "still runs at "+m.Address)
-	early.shell("rm -r /srv/early; [ ! -e /srv/mesh ]")
-
 	must(t, m.CutPower(t.Context()))
 	lost.ended = time.Now()
+	for _, w := range lost.writers {
+		w.stop()
+	}
 	copyDirectory(t, git.Path("/srv/www/release"), lost.saved+"/release")
 	must(t, git.Kill())
 	return lost
@@ -197,9 +228,9 @@ func copyDirectory(t *testing.T, from, to string) {
 }
 
 // newMachine returns a machine that has only the keys, a target and perhaps the packages. It is turned off after the test.
-func (l lostMesh) newMachine(t *testing.T, name, saved string) machine {
+func (l lostMesh) newMachine(t *testing.T, name string) machine {
 	m := recoveryMachine(t, name)
-	copyDirectory(t, l.saved+"/"+saved, m.Path("/srv/saved"))
+	copyDirectory(t, l.saved+"/alone", m.Path("/srv/saved"))
 	t.Cleanup(func() {
 		m.logStateIfFailed()
 		must(t, m.Kill())
@@ -215,8 +246,8 @@ func (m machine) logStateIfFailed() {
 	}
 }
 
-// serveOnLoopback serves a handler at s3Address in the machine's network namespace.
-func (m machine) serveOnLoopback(handler http.Handler) {
+// serve serves a handler in the machine's network namespace.
+func (m machine) serve(address string, handler http.Handler) (stop func()) {
 	namespace, err := os.Open(m.Path("/proc/1/ns/net"))
 	must(m.t, err)
 	defer namespace.Close()
@@ -226,17 +257,19 @@ func (m machine) serveOnLoopback(handler http.Handler) {
 		defer close(done)
 		runtime.LockOSThread() // never unlocked, so no other goroutine runs in that namespace
 		if err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET); err == nil {
-			listener, err = net.Listen("tcp", s3Address)
+			listener, err = net.Listen("tcp", address)
 		}
 	}()
 	<-done
 	must(m.t, err)
 	server := &http.Server{Handler: handler}
 	go server.Serve(listener)
-	m.t.Cleanup(func() { server.Close() })
+	stop = func() { server.Close() }
+	m.t.Cleanup(stop)
+	return stop
 }
 
-// recoverMesh runs the documented command, which must succeed. If kill returns true for a line of its output, it is killed instead.
+// recoverMesh runs the documented command, which must succeed. If kill returns true for a line of its output, it has killed it.
 func (m machine) recoverMesh(prefix string, kill func(line string) bool) {
 	m.t.Helper()
 	block, err := testenv.CodeBlockFrom("../../docs/"+recoveryPage, prefix)
@@ -260,7 +293,6 @@ func (m machine) followScript(script string, kill func(line string) bool) {
 			m.t.Error("the installer has built modules")
 		}
 		if kill != nil && kill(lines.Text()) {
-			must(m.t, m.Signal(ctx, "KILL", "mesh-genesis"))
 			_ = cmd.Wait()
 			return
 		}
@@ -277,10 +309,15 @@ func (l lostMesh) checkPage(m machine, app recordsApp) {
 	app.request(m, "recovered")
 }
 
-func (l lostMesh) checkRecovered(m machine) {
+func (l lostMesh) checkRecovered(m machine, writers ...*steadyWriter) {
 	m.t.Helper()
-	for _, app := range sixApps {
-		l.checkPage(m, app)
+	for _, app := range firstApps {
+		if !slices.ContainsFunc(writers, func(w *steadyWriter) bool { return w.app == app }) {
+			l.checkPage(m, app)
+		}
+	}
+	for _, w := range writers {
+		w.checkRecovered(m)
 	}
 	if got := m.shell(hashCatalogueKey); got != l.catalogueKey {
 		m.t.Errorf("the key of the git credentials has the digest %s, want %s", got, l.catalogueKey)

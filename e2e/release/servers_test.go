@@ -207,7 +207,7 @@ func (m machine) useSharedBackupTarget() {
 	must(t, bucket.CreateBucket("backups"))
 	s3 := gofakes3.New(bucket).Server()
 	for _, name := range []string{"m1", "m2", "m3"} {
-		serversMachine(t, name).serveOnLoopback(s3)
+		serversMachine(t, name).serve(s3Address, s3)
 	}
 	m.shell(`printf 'AWS_ACCESS_KEY_ID=access\nAWS_SECRET_ACCESS_KEY=secret\n' >/srv/s3.env
 mesh backup target "$1" --key-file /srv/recovery.key --s3-credentials-file /srv/s3.env`, s3Target)
