@@ -26,6 +26,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/reconcile/registries"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -225,6 +226,29 @@ JOIN (SELECT DISTINCT ON (node) node, generation, hash FROM mesh.declarations OR
 			t.Errorf("backup has %d inconsistent nodes and %d pushes, want 0 and more than %d (error: %v)", torn, pushed, last, err)
 		}
 		last = pushed
+	}
+}
+
+func TestBackupForATargetHasTheIDAndTimeOfItsRun(t *testing.T) {
+	m := newMesh(t)
+	m.addNode("n1")
+	key := m.enableBackups()
+	writer := backup.New(backup.Config{Key: m.Config.DeclarationKey, Registry: registries.New(registries.Config{Key: m.Config.RegistryKey}).Client})
+	for _, id := range []string{"first", "second"} {
+		run := api.BackupRun{ID: id, By: "anna", Started: time.Date(2027, 1, 9, 14, 6, 0, 0, time.UTC)}
+		write, err := writer.PrepareFor(t.Context(), m.Host.Context(), run, key.Recipient())
+		failOn(t, err)
+		var file bytes.Buffer
+		failOn(t, archive.Join(&file, bytes.NewReader(m.streamBackup(write)), key))
+		contents, err := archive.Inspect(&file, key)
+		failOn(t, err)
+		if got := contents.Summary; got.ID != run.ID || !got.Made.Equal(run.Started) {
+			t.Errorf("backup = %s of %s, want %s of %s", got.ID, got.Made, run.ID, run.Started)
+		}
+	}
+	m.writeBackup()
+	if listed := mustCall(m, api.BackupShow, api.None{}).Backups; len(listed) != 1 {
+		t.Errorf("listed = %+v, want only the file", listed)
 	}
 }
 

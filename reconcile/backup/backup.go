@@ -111,6 +111,9 @@ WHERE $3 OR k.recipient = excluded.recipient`, in.Recipient, by, in.Replace)
 // listLimit is the number of recent backups to list.
 const listLimit = 20
 
+// targetRow is the ID in mesh.backups of the last backup for a target. It counts only for [checkBackupAge], because the target has its own list.
+const targetRow = "target"
+
 func (b *Backup) listBackups(ctx context.Context, tx pgx.Tx) (api.Backups, error) {
 	out := api.Backups{Mesh: b.config.Mesh, Held: []string{}, Rebuilt: []string{}}
 	var err error
@@ -131,7 +134,10 @@ func (b *Backup) listBackups(ctx context.Context, tx pgx.Tx) (api.Backups, error
 	for _, m := range rebuilt {
 		out.Rebuilt = append(out.Rebuilt, m.Module)
 	}
-	rows, err := tx.Query(ctx, `SELECT id, written_by, written_at, bytes FROM mesh.backups ORDER BY written_at DESC LIMIT $1`, listLimit)
+	// Release 0.6 has stored a row for each scheduled backup at a target, under another ID than the target's.
+	rows, err := tx.Query(ctx, `
+SELECT id, written_by, written_at, bytes FROM mesh.backups WHERE id <> $2 AND written_by <> 'the schedule'
+ORDER BY written_at DESC LIMIT $1`, listLimit, targetRow)
 	if err == nil {
 		out.Backups, err = pgx.CollectRows(rows, pgx.RowToStructByPos[api.Backup])
 	}

@@ -15,9 +15,9 @@ import (
 )
 
 // PrepareFor returns the content of [api.BackupWrite] as a split backup, encrypted to the given public key. A backup target keeps
-// its key when the mesh's is replaced, and a recovery must need only one.
-func (b *Backup) PrepareFor(ctx context.Context, c *extension.Context, by, recipient string) (api.File, error) {
-	return b.prepareBackup(ctx, c, request{by: by, recipient: recipient, forTarget: true})
+// its key when the mesh's is replaced, and a recovery must need only one. The backup has the ID and time under which the target lists it.
+func (b *Backup) PrepareFor(ctx context.Context, c *extension.Context, run api.BackupRun, recipient string) (api.File, error) {
+	return b.prepareBackup(ctx, c, request{by: run.By, recipient: recipient, run: &run})
 }
 
 // WriteImages writes the imported images, and each module's newest, deployed, pinned and rollback versions, as a tar archive. It is

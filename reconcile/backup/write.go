@@ -67,7 +67,7 @@ type request struct {
 	by            string // the operator
 	recipient     string // the public key to encrypt it to
 	includeImages bool
-	forTarget     bool // write a split backup
+	run           *api.BackupRun // set for a target, which gets a split backup
 }
 
 // prepareForCurrentKey is like prepareBackup, with the mesh's recovery key as the recipient.
@@ -139,8 +139,13 @@ func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Wr
 	}
 	defer store.Close()
 	now := c.Clock.Now()
+	id := strings.ToLower(rand.Text()[:12])
+	row := id
 	create := archive.Create
-	if in.forTarget {
+	if in.run != nil {
+		now = in.run.Started
+		id = in.run.ID
+		row = targetRow
 		create = archive.CreateSplit
 	}
 	file, err := create(w, in.recipient, now)
@@ -148,7 +153,7 @@ func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Wr
 		return err
 	}
 	summary := archive.Summary{
-		Format: archive.Format, ID: strings.ToLower(rand.Text()[:12]), Mesh: b.config.Mesh, Version: b.config.Version, Made: now.UTC().Truncate(time.Second),
+		Format: archive.Format, ID: id, Mesh: b.config.Mesh, Version: b.config.Version, Made: now.UTC().Truncate(time.Second),
 		Node: installation.Node, Address: installation.Address, Epoch: b.config.Epoch,
 	}
 	err = c.Store.ReadTx(ctx, func(tx pgx.Tx) error {
@@ -185,7 +190,9 @@ func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Wr
 		return fmt.Errorf("write a backup: %w", err)
 	}
 	return c.Transact(ctx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, `INSERT INTO mesh.backups (id, written_by, bytes) VALUES ($1, $2, $3)`, summary.ID, in.by, file.Size())
+		_, err := tx.Exec(ctx, `
+INSERT INTO mesh.backups (id, written_by, bytes) VALUES ($1, $2, $3)
+ON CONFLICT (id) DO UPDATE SET written_by = $2, bytes = $3, written_at = excluded.written_at`, row, in.by, file.Size())
 		return err
 	})
 }

@@ -34,8 +34,8 @@ type Config struct {
 	Mesh string
 	// Address and Fingerprint tell a host where to download the mesh's own backup.
 	Address, Fingerprint string
-	// MeshBackup returns that backup, encrypted to a public recovery key.
-	MeshBackup func(ctx context.Context, c *extension.Context, by, recipient string) (api.File, error)
+	// MeshBackup returns that backup under the ID and time of its run, encrypted to a public recovery key.
+	MeshBackup func(ctx context.Context, c *extension.Context, run api.BackupRun, recipient string) (api.File, error)
 	// MeshImages writes the images that belong to it.
 	MeshImages func(ctx context.Context, q extension.Queryer, w io.Writer) (lacking []string, _ error)
 	// Delivery and ReaddressBuilder let a recovery tell the nodes the mesh's new address.

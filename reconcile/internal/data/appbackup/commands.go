@@ -238,5 +238,5 @@ func (s *service) download(ctx context.Context, c *extension.MethodContext, in a
 	if err != nil {
 		return nil, err
 	}
-	return s.MeshBackup(ctx, c.Context, r.By, current.Recipient)
+	return s.MeshBackup(ctx, c.Context, r.BackupRun, current.Recipient)
 }

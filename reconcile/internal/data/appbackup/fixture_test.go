@@ -199,7 +199,7 @@ func (m *mesh) extensions() []extension.Extension {
 		Releases: releasesExt.Gives.Workflows, MoveReplica: capacityExt.MoveReplica,
 		Placements: capacityExt.Placements, Secrets: secretStore, Registry: m.registryClient,
 		Delivery: deliveryExt,
-		MeshBackup: func(_ context.Context, _ *extension.Context, _, recipient string) (api.File, error) {
+		MeshBackup: func(_ context.Context, _ *extension.Context, _ api.BackupRun, recipient string) (api.File, error) {
 			m.encryptedTo = recipient
 			return nil, nil
 		},

@@ -26,14 +26,15 @@ func backupCommand(a *cli.App) *cobra.Command {
 	var images bool
 	command := &cobra.Command{
 		Use:   "backup -o FILE [--images]",
-		Short: "Back up the control plane to a file, or manage backups of modules' data",
-		Long: "Back up the database, the keys, the first machine's identity and the control plane's artifacts to\n" +
-			"one file. The file is encrypted to the recovery key, which 'mesh backup key' generates.\n" +
+		Short: "Manage backups at a target, or back up the control plane to a file",
+		Long: "Manage the backups of the mesh and its modules' data, which 'mesh backup target' schedules.\n\n" +
+			"With -o, back up the database, the keys, the first machine's identity and the control plane's artifacts\n" +
+			"to one file. The file is encrypted to the recovery key, which 'mesh backup key' generates.\n" +
 			"'mesh-genesis restore' needs both the file and the key.\n\n" +
-			"Modules outside the control plane are rebuilt after a restore, and their digests may change. To\n" +
+			"Modules outside the control plane are rebuilt after a recovery, and their digests may change. To\n" +
 			"avoid that, use --images to include the images of deployed and pinned modules, and imported\n" +
 			"images.\n\n" +
-			"The file contains no module data. 'mesh backup target' schedules backups of both.",
+			"The file contains no module data.",
 		Example: "  mesh backup -o mesh.backup\n  mesh backup -o mesh.backup --images",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -82,7 +83,7 @@ func backUp(ctx context.Context, a *cli.App, client *apiclient.Client, to string
 	if images {
 		fmt.Fprintln(a.Stderr, "the backup includes the deployed, pinned and mapped images")
 	} else if len(backups.Rebuilt) > 0 {
-		fmt.Fprintf(a.Stderr, "these modules must be rebuilt after a restore: %s\n", strings.Join(backups.Rebuilt, ", "))
+		fmt.Fprintf(a.Stderr, "these modules must be rebuilt after a recovery: %s\n", strings.Join(backups.Rebuilt, ", "))
 	}
 	fmt.Fprintln(a.Stderr, "the file has no data of your modules; mesh backup status shows their backups")
 	return nil
@@ -236,7 +237,7 @@ func backupVerifyCommand(a *cli.App) *cobra.Command {
 	var keyFile string
 	command := &cobra.Command{
 		Use:     "verify FILE --key-file KEY",
-		Short:   "Check offline that a backup is intact and has what a restore needs",
+		Short:   "Check offline that a backup is intact and has what a recovery needs",
 		Example: "  mesh backup verify mesh.backup --key-file recovery.key",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -249,7 +250,7 @@ func backupVerifyCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 			if omitted := contents.OmittedModules(); len(omitted) > 0 {
-				fmt.Fprintf(a.Stderr, "warning: the backup lacks the images of %s, which a restore must first build\n", strings.Join(omitted, ", "))
+				fmt.Fprintf(a.Stderr, "warning: the backup lacks the images of %s, which a recovery must first build\n", strings.Join(omitted, ", "))
 			}
 			summary := contents.Summary
 			return a.PrintResult(summary, func() {
@@ -291,8 +292,8 @@ func backupListCommand(a *cli.App) *cobra.Command {
 	var refresh, all bool
 	command := &cobra.Command{
 		Use:     "ls [MODULE]",
-		Short:   "List the past backups of the mesh, or a module's backups at the target",
-		Example: "  mesh backup ls\n  mesh backup ls shop",
+		Short:   "List a module's backups at the target, or the mesh's backup files",
+		Example: "  mesh backup ls shop\n  mesh backup ls _mesh\n  mesh backup ls",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 || refresh {
@@ -303,8 +304,8 @@ func backupListCommand(a *cli.App) *cobra.Command {
 				for _, b := range out.Backups {
 					rows = append(rows, []string{b.ID, b.Written.UTC().Format(time.RFC3339), b.By, cli.FormatBytes(b.Bytes)})
 				}
-				cli.PrintTable(a.Stdout, "no backups", []string{"BACKUP", "WRITTEN", "BY", "SIZE"}, rows)
-				fmt.Fprintln(a.Stderr, "this lists only the mesh's own backup files; for the backups at the target, run mesh backup ls MODULE or mesh backup ls _mesh")
+				cli.PrintTable(a.Stdout, "no backup files", []string{"BACKUP", "WRITTEN", "BY", "SIZE"}, rows)
+				fmt.Fprintln(a.Stderr, "this lists only the files of mesh backup -o; for the backups at the target, run mesh backup ls MODULE or mesh backup ls _mesh")
 			})
 		},
 	}
