@@ -154,6 +154,10 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 	case api.RunBackup:
 		if r.hasFoundNoData() {
 			r.Backup = ""
+			if r.NeedsData {
+				r.State = api.RunFailed
+				r.Message = noDataError(r.Module).Message
+			}
 			return nil
 		}
 		if err := r.finishPoint(ctx, tx); err != nil {

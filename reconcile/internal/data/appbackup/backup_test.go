@@ -201,7 +201,7 @@ func TestInvalidRequestsAreRefused(t *testing.T) {
 	wantError(m, api.BackupPolicySet, api.BackupPolicy{Schedule: "nightly", Keep: defaultPolicy.Keep}, "not a valid schedule")
 	wantError(m, api.BackupPolicySet, api.BackupPolicy{}, "keep the last 1 to 1000")
 	wantError(m, api.BackupScan, api.BackupModuleIn{Module: "../other"}, "neither a module's name")
-	wantError(m, api.BackupStart, api.BackupModuleIn{Module: "worker"}, "no deployed volume")
+	wantError(m, api.BackupStart, api.BackupModuleIn{Module: "unknown"}, "no deployed volume")
 	wantError(m, api.BackupRestore, api.RestoreIn{Module: "shop"}, "shop has no backup")
 	for in, want := range map[api.MoveIn]string{
 		{Module: "shop"}:                        "--to",

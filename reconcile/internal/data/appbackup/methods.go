@@ -139,7 +139,8 @@ func startBackups(ctx context.Context, c *extension.MethodContext, in api.Backup
 	}
 	r := newRun(c.Context, in.Module, api.RunBackup, c.Caller.Name)
 	r.AllowEmpty = in.AllowEmpty
-	if err := p.planBackup(r); err != nil {
+	r.NeedsData = p.needsSearch(in.Module)
+	if err := p.planBackup(r); err != nil && !r.NeedsData {
 		return out, err
 	}
 	for _, s := range r.Plan {

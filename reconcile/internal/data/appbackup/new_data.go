@@ -118,14 +118,8 @@ func (p *planner) startFirstScan(ctx context.Context, c *extension.Context, tx p
 // startSearches starts a backup of each module that has no known data, but may have written some outside volumes since its last
 // report. The backup has no steps unless its scan finds any.
 func (p *planner) startSearches(ctx context.Context, c *extension.Context, tx pgx.Tx, by string) (runs []api.BackupRun, _ error) {
-	if !p.settings.hasTarget() {
-		return nil, nil
-	}
 	for _, module := range slices.Sorted(maps.Keys(p.Deployed)) {
-		if p.settings.excludes(module) || ownmodules.Has(module) {
-			continue
-		}
-		if _, err := p.dataToSave(module); !api.HasCode(err, api.CodeNotFound) {
+		if p.settings.excludes(module) || !p.needsSearch(module) {
 			continue
 		}
 		r := newRun(c, module, api.RunBackup, by)
@@ -139,6 +133,12 @@ func (p *planner) startSearches(ctx context.Context, c *extension.Context, tx pg
 		runs = append(runs, r.status())
 	}
 	return runs, nil
+}
+
+// needsSearch reports whether a module has no known data, but a scan may find some for the target.
+func (p *planner) needsSearch(module string) bool {
+	_, err := p.dataToSave(module)
+	return api.HasCode(err, api.CodeNotFound) && p.settings.writesToTarget() && len(p.Deployed[module]) > 0 && !ownmodules.Has(module)
 }
 
 // hasFoundNoData reports whether the run is a search whose scan has found nothing.

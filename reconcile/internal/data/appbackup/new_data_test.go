@@ -59,3 +59,18 @@ func TestBackupOfEverythingLooksForDataInEveryModule(t *testing.T) {
 		t.Errorf("written = %v, want %v", written, want)
 	}
 }
+
+func TestBackupOfOneModuleLooksForItsData(t *testing.T) {
+	m := newEmptyMesh(t)
+	m.record(application("shop", "1", withoutDatabase))
+	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
+	shop := api.BackupModuleIn{Module: "shop"}
+	m.wantRun(do(m, api.BackupStart, shop).Runs[0], "shop has no deployed volume, data directory or database", "")
+	m.wantFindings()
+
+	m.writeOutsideVolumes("n1", "/db")
+	m.wantSuccess(do(m, api.BackupStart, shop).Runs[0])
+	if got := do(m, api.BackupList, shop).Backups; len(got) != 1 {
+		t.Errorf("backups = %+v, want one", got)
+	}
+}

@@ -99,9 +99,13 @@ func (p *planner) dataToSave(module string) ([]api.BackupPart, error) {
 	}
 	parts := p.DeployedData(module)
 	if len(parts) == 0 {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: module + " has no deployed volume, data directory or database", Remedy: "mesh backup status"}
+		return nil, noDataError(module)
 	}
 	return parts, nil
+}
+
+func noDataError(module string) *api.Error {
+	return &api.Error{Code: api.CodeNotFound, Message: module + " has no deployed volume, data directory or database", Remedy: "mesh backup status"}
 }
 
 // change describes a restore or move to plan.

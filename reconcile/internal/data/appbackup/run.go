@@ -38,6 +38,8 @@ type progress struct {
 	Scan fileScan `json:"scan,omitzero"`
 	// ScanFailed is set if a backup has had to rely on the last report of a node.
 	ScanFailed bool `json:"scanFailed,omitempty"`
+	// NeedsData is set if the backup of a module without known data fails unless its scan finds some.
+	NeedsData bool `json:"needsData,omitempty"`
 	// FileGap describes data outside volumes that a backup has found and cannot include.
 	FileGap string `json:"fileGap,omitempty"`
 	// Extra is set if an import replaces this extra database, instead of the main one.
