@@ -55,7 +55,7 @@ var omittedTables = map[string]string{
 		issued_generations machines key_changes key_updates`,
 	"where data lives": `databases data_homes handovers data_generations superseded_databases vacated_nodes registries
 		backups backup_lists restore_points backup_versions backup_sources reported_points
-		environment_points`,
+		environment_points removed_data`,
 	"how one installation is reached and run": `installation foundation_resources endpoints private_network exposed_services open_ports
 		allowed_sources catalogue.git_servers required_plugins plugin_migrations legacy_defaults
 		legacy_plaintext numbered_redis_urls unchecked_modules controller_protocol`,

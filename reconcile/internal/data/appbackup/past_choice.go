@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 )
 
 // savedState is a backup or restore point.
@@ -72,6 +73,21 @@ func readSavedStates(ctx context.Context, q extension.Queryer, module string) ([
 	}
 	slices.SortStableFunc(states, func(a, b savedState) int { return b.Time.Compare(a.Time) })
 	return states, nil
+}
+
+// withoutPredecessors omits the states of earlier modules of the same name. A name that is not in use means the last module that had it.
+func (p *planner) withoutPredecessors(ctx context.Context, module string, states []savedState) ([]savedState, error) {
+	removals, err := moduledata.RemovalTimes(ctx, p.q, module)
+	if err != nil {
+		return nil, err
+	}
+	if inUse := len(p.Assigned[module]) > 0 || len(p.PresentData(module)) > 0; !inUse && len(removals) > 0 {
+		removals = removals[1:]
+	}
+	if len(removals) == 0 {
+		return states, nil
+	}
+	return slices.DeleteFunc(states, func(state savedState) bool { return !state.Time.After(removals[0]) }), nil
 }
 
 // neededData is the data that a caller wants from the past.
@@ -162,6 +178,10 @@ func findBackup(ctx context.Context, c *extension.MethodContext, in api.BackupFi
 		return none, err
 	}
 	if in.Backup == "" {
+		states, err = p.withoutPredecessors(ctx, in.Module, states)
+		if err != nil {
+			return none, err
+		}
 		return chooseByTime(in.Module, states, needed, in.At)
 	}
 	state, err := chooseByID(in.Module, states, needed, in.Backup)

@@ -125,3 +125,32 @@ func TestGrantOnThePastNamesNoPresentData(t *testing.T) {
 		})
 	}
 }
+
+func TestTimeSelectsNoBackupOfAnEarlierModuleOfTheSameName(t *testing.T) {
+	m := newRemovableMesh(t)
+	backUp := func() api.BackupFindIn {
+		m.wantSuccess(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
+		m.skip(time.Minute)
+		return api.BackupFindIn{Module: "shop", At: m.Now()}
+	}
+	remove := func() {
+		m.skip(time.Minute)
+		m.finishOperation(do(m, api.OperationRemove, removeWithData), api.OperationSucceeded)
+	}
+	first := backUp()
+	remove()
+	backup := do(m, api.BackupFind, first).ID
+	m.wantEnd(do(m, api.BackupRestore, restoreOf(backup)), api.RunSucceeded)
+	if got := do(m, api.BackupFind, first).ID; got != backup {
+		t.Errorf("choice after the removal was undone = %s, want %s", got, backup)
+	}
+
+	remove()
+	m.record(application("shop", "2", withVolume))
+	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1")
+	wantError(m, api.BackupFind, api.BackupFindIn{Module: "shop", At: m.Now()}, "no backup or restore point of shop")
+	do(m, api.BackupFind, api.BackupFindIn{Module: "shop", Backup: backup})
+	second := backUp()
+	do(m, api.BackupFind, second)
+	wantError(m, api.BackupFind, first, "from before")
+}

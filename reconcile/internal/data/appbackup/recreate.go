@@ -7,12 +7,14 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
+	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -22,6 +24,7 @@ import (
 // same transaction on, so it cannot serve before its data is back. Nothing undoes it.
 type recreation struct {
 	Backup  string            `json:"backup"`
+	Time    time.Time         `json:"time,omitzero"` // of the backup
 	By      string            `json:"by"`
 	Origins map[string]string `json:"origins"` // see [versionChange.Origins]
 }
@@ -57,7 +60,7 @@ func (p *planner) planRecreation(ctx context.Context, r *run, in request) ([]ste
 		return nil, err
 	}
 	s := &steps[slices.IndexFunc(steps, func(s step) bool { return s.Action == actionRelocate })]
-	s.Recreate, s.Undo = &recreation{Backup: in.Source.ID, By: r.By, Origins: origins}, nil
+	s.Recreate, s.Undo = &recreation{Backup: in.Source.ID, Time: in.Source.Time, By: r.By, Origins: origins}, nil
 	s.Version = describeBuild(in.version.Manifest, in.version.Manifests[in.version.Manifest])
 	if slices.ContainsFunc(in.Source.Parts, survey.IsFile) {
 		s.Missing = append(s.Missing, api.OnlyFiles)
@@ -161,6 +164,9 @@ func (s *service) recreateRecords(ctx context.Context, c *extension.Context, tx 
 		return nil, err
 	}
 	if err := storeManifests(ctx, tx, record); err != nil {
+		return nil, err
+	}
+	if err := moduledata.ForgetRemovalsSince(ctx, tx, record.Module, planned.Recreate.Time); err != nil {
 		return nil, err
 	}
 	if err := s.restoreHistory(ctx, c, tx, record); err != nil {
