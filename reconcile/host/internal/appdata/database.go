@@ -170,21 +170,25 @@ func (d databaseCopier) createRestored(ctx context.Context, icuLocale string, re
 	if owner == "" {
 		return fmt.Errorf("it does not exist on this server; to create it, pass --provider %s@%s", d.part.Provider, d.Node)
 	}
+	if err := d.load(ctx, restore, owner); err != nil {
+		return err
+	}
+	// A dump lacks the statistics. ANALYZE evaluates index expressions, which may need the application's search path. The data is
+	// complete without it.
+	_ = d.exec(ctx, nil, io.Discard, "psql", "--no-psqlrc", "--username="+d.restoredName(), "--dbname="+d.restoredName(), "--command=ANALYZE")
+	return nil
+}
+
+// load restores the dump as owner.
+func (d databaseCopier) load(ctx context.Context, restore loader, owner string) error {
 	if len(d.part.Extensions) > 0 {
 		return d.loadWithExtensions(ctx, restore, owner)
 	}
-	return d.load(ctx, restore, owner)
+	return restore(ctx, d.loadOptions(owner)...)
 }
 
-// load restores the dump as owner, and then gathers the statistics that a dump lacks.
-func (d databaseCopier) load(ctx context.Context, restore loader, owner string, options ...string) error {
-	user, database := "--username="+d.restoredName(), "--dbname="+d.restoredName()
-	if err := restore(ctx, append(options, user, "--role="+owner, database)...); err != nil {
-		return err
-	}
-	// ANALYZE evaluates index expressions, which may need the application's search path. The data is complete without it.
-	_ = d.exec(ctx, nil, io.Discard, "psql", "--no-psqlrc", user, database, "--command=ANALYZE")
-	return nil
+func (d databaseCopier) loadOptions(owner string) []string {
+	return []string{"--username=" + d.restoredName(), "--role=" + owner, "--dbname=" + d.restoredName()}
 }
 
 func (d databaseCopier) pgRestore(ctx context.Context, readAll bool, options ...string) error {

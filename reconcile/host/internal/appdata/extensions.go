@@ -59,7 +59,7 @@ func (d databaseCopier) loadWithExtensions(ctx context.Context, restore loader, 
 	if err := d.writeFile(ctx, list, rest); err != nil {
 		return err
 	}
-	if err := d.load(ctx, restore, owner, "--use-list="+list); err != nil {
+	if err := restore(ctx, append(d.loadOptions(owner), "--use-list="+list)...); err != nil {
 		return err
 	}
 	_, err = d.psql(ctx, d.restoredName(), revokeConfigSQL, "owner="+owner)

@@ -19,21 +19,21 @@ import (
 )
 
 // The scripts for a copy that an operator reads. Its role is no member of the module's, so it cannot connect to the module's
-// database. It bypasses row security, because the policies name the module's role and would hide rows.
+// database. It bypasses row security, because the policies name the module's role and would hide rows. Its search path names
+// that role in place of "$user". Autovacuum gathers its statistics, so that the operator does not wait for them.
 const (
 	createScratchSQL = dropRestoredSQL + `
 CREATE ROLE :"restored" LOGIN BYPASSRLS CONNECTION LIMIT 8;
 ALTER ROLE :"restored" SET synchronous_commit = off;
 SELECT concat(format('CREATE DATABASE %I OWNER %1$I TEMPLATE template0', :'restored'),
   ' LOCALE_PROVIDER icu ICU_LOCALE ' || quote_literal(nullif(:'icu', ''))) \gexec
-REVOKE ALL ON DATABASE :"restored" FROM PUBLIC;`
+REVOKE ALL ON DATABASE :"restored" FROM PUBLIC;
+ALTER DATABASE :"restored" SET search_path = :"owner", public;`
 	// openScratchSQL makes a write fail that was meant for the module's database. The password is not a variable, because every
 	// user of the node can read psql's arguments.
 	openScratchSQL = `
 ALTER ROLE :"restored" SET default_transaction_read_only = on;
 ALTER ROLE :"restored" PASSWORD '%s';`
-	// ownerSchemaSQL replaces "$user" in the default search path. The module's role has the name of its main database.
-	ownerSchemaSQL = `ALTER DATABASE :"restored" SET search_path = :"owner", public;`
 )
 
 // ExportPastDatabase prints a saved dump. It has the format of any other export, so it needs no server and no scratch space.
@@ -139,9 +139,6 @@ func (p *postgresScratch) load(ctx context.Context, d databaseCopier) (none api.
 	if err != nil {
 		return none, err
 	}
-	if _, err := d.psql(ctx, "postgres", ownerSchemaSQL, "owner="+p.owner); err != nil {
-		return none, err
-	}
 	if err := d.applySettings(ctx, entriesOfType(script, "DATABASE PROPERTIES")); err != nil {
 		return none, err
 	}
@@ -150,11 +147,8 @@ func (p *postgresScratch) load(ctx context.Context, d databaseCopier) (none api.
 }
 
 func (p *postgresScratch) create(ctx context.Context, d databaseCopier, icuLocale string, restore loader) error {
-	if _, err := d.psql(ctx, "postgres", createScratchSQL, "icu="+icuLocale); err != nil {
+	if _, err := d.psql(ctx, "postgres", createScratchSQL, "icu="+icuLocale, "owner="+p.owner); err != nil {
 		return err
-	}
-	if len(d.part.Extensions) > 0 {
-		return d.loadWithExtensions(ctx, restore, d.restoredName())
 	}
 	return d.load(ctx, restore, d.restoredName())
 }
