@@ -14,9 +14,10 @@ import (
 
 const (
 	workChanges = "backups.changes"
-	// changeInterval is how often the controller checks for changes. The sweep then starts the backup, so the changes of a command
-	// usually share one.
+	// changeInterval is how often the controller checks for changes.
 	changeInterval = 15 * time.Second
+	// changeDelay lets further changes share the backup, so that a minute of them causes at most two.
+	changeDelay = 30 * time.Second
 	// A backup reads all images, although it uploads only new ones. The next therefore waits as long as it took, up to maxChangeRest.
 	maxChangeRest = 10 * time.Minute
 	// callDuration allows for a call whose change was committed later than its audit record says.
@@ -48,12 +49,18 @@ func followChanges(ctx context.Context, work *extension.Run, _ string) (string, 
 	if err != nil || !changed.After(last.Started) {
 		return extension.Done, err
 	}
-	rested := last.Ended.Add(min(last.Ended.Sub(last.Started), maxChangeRest))
+	start := work.Clock.Now().Add(changeDelay)
+	if rested := last.Ended.Add(min(last.Ended.Sub(last.Started), maxChangeRest)); rested.After(start) {
+		start = rested
+	}
 	return extension.Done, work.Tx(ctx, func(tx pgx.Tx) error {
 		if err := lockSettings(ctx, tx); err != nil {
 			return err
 		}
-		return addDue(ctx, tx, []string{api.MeshBackups}, rested)
+		if err := addDue(ctx, tx, []string{api.MeshBackups}, start); err != nil {
+			return err
+		}
+		return work.Work.Enqueue(ctx, tx, workSweep, "changes", start) // the periodic sweep could miss the minute
 	})
 }
 

@@ -2,6 +2,7 @@ package appbackup
 
 import (
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -43,9 +44,25 @@ func TestMeshIsSavedWithinAMinuteOfAChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := newBackedUpMesh(t)
 			change(m)
-			m.follow(40*time.Second, "_mesh=2 shop=1")
+			m.follow(50*time.Second, "_mesh=2 shop=1")
 			m.follow(2*time.Minute, "_mesh=2 shop=1")
 		})
+	}
+}
+
+func TestAMinuteOfChangesCausesTwoBackups(t *testing.T) {
+	m := newBackedUpMesh(t)
+	for i := range 100 {
+		if i < 20 {
+			m.setColour("shade " + strconv.Itoa(i))
+		}
+		m.skip(3 * time.Second)
+		m.runDue(workChanges)
+	}
+	runs, err := queryRuns(t.Context(), m.Store, `WHERE module = $1 AND kind = $2 AND requested_by = $3`, api.MeshBackups, api.RunBackup, scheduleCaller)
+	m.check(err)
+	if len(runs) != 2 {
+		t.Errorf("backups = %d, want 2", len(runs))
 	}
 }
 
