@@ -20,6 +20,9 @@ import (
 // checkMissingPlugin is the finding for a fork that was restored without its --source.
 const checkMissingPlugin = "plugins.missing"
 
+// checkIncompleteData is the finding for a module that is held back without its data.
+const checkIncompleteData = "backup.incomplete"
+
 func (r *restorer) printRemainingSteps(ctx context.Context) {
 	r.printRestoreSummary()
 	r.printOperators(ctx)
@@ -64,7 +67,7 @@ func (r *restorer) printRestoreSummary() {
 		printf("upgrade   the control plane runs this release; after the push, run mesh-genesis upgrade --dir %s --apply for the rest", r.Dir)
 	}
 	printf("secrets   repository credentials and incoming webhook secrets are not restored: set any that you use again")
-	printf("data      module data on %s is not part of a mesh backup", r.Node)
+	printf("data      module data on %s is not in the file: after the push, restore or adopt it for each module, and push again", r.Node)
 }
 
 // printOutcome prints each step of a recovery, and returns an error unless the lost modules are back.
@@ -113,7 +116,7 @@ func activeOperators(operators []api.Operator, now time.Time) (names []string) {
 	return names
 }
 
-// printMissingArtifacts prints the imported images, pinned manifests and plugins that the mesh had before the backup
+// printMissingArtifacts prints the imported images, pinned manifests, plugins and data that the mesh had before the backup
 // but that were not restored.
 func (r *restorer) printMissingArtifacts(ctx context.Context) error {
 	client := r.APIClient()
@@ -134,7 +137,7 @@ func (r *restorer) printMissingArtifacts(ctx context.Context) error {
 		return err
 	}
 	for _, finding := range check.Findings {
-		if finding.Check == backup.CheckMissingPin || finding.Check == checkMissingPlugin {
+		if finding.Check == backup.CheckMissingPin || finding.Check == checkMissingPlugin || finding.Check == checkIncompleteData {
 			fmt.Fprintf(r.Out, "missing   %s: %s\n", finding.Message, finding.Fix)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/datageneration"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
@@ -82,8 +83,17 @@ func without[T comparable](all, others []T) []T {
 	return slices.DeleteFunc(slices.Clone(all), func(item T) bool { return slices.Contains(others, item) })
 }
 
-// adopt ends a module's conflict, or accepts data that a restore, move or removal has left incomplete.
-func (s *service) adopt(ctx context.Context, c *extension.MethodContext, in api.AdoptIn) (out api.AdoptOut, err error) {
+// adopt ends a module's conflict, or accepts data that a recovery, restore, move or removal has left incomplete.
+func (s *service) adopt(ctx context.Context, c *extension.MethodContext, in api.AdoptIn) (api.AdoptOut, error) {
+	out, err := s.acceptData(ctx, c, in)
+	if err != nil || in.DryRun {
+		return out, err
+	}
+	_, err = cancelStopsOfComplete(ctx, c.Context, c.Tx)
+	return out, err
+}
+
+func (s *service) acceptData(ctx context.Context, c *extension.MethodContext, in api.AdoptIn) (out api.AdoptOut, err error) {
 	if err := inventory.LockAssignments(ctx, c.Tx); err != nil {
 		return out, err
 	}
@@ -109,7 +119,26 @@ func (s *service) adopt(ctx context.Context, c *extension.MethodContext, in api.
 	if out.Kept = "the incomplete " + recordedPlace(p.Mesh, in.Module, p.HasFiles(in.Module)).String(); in.DryRun {
 		return out, nil
 	}
+	if slices.Contains(p.Incomplete[in.Module], api.OnlyDatabase) {
+		if err := allowEmptyDatabases(ctx, c, p.Mesh, in.Module); err != nil {
+			return out, err
+		}
+	}
 	return out, setMissing(ctx, c.Context, c.Tx, in.Module, nil)
+}
+
+// allowEmptyDatabases lets the providers create those of a module's databases that they lack. They would refuse its logins otherwise.
+func allowEmptyDatabases(ctx context.Context, c *extension.MethodContext, mesh compose.Mesh, module string) error {
+	for _, provision := range compose.CredentialsUsed(mesh.Manifests[module].Document) {
+		known := mesh.DatabasesOf(module, provision)
+		if len(known) != 1 || !known[0].Shared || mesh.Shares[module][provision] != "" {
+			continue
+		}
+		if _, err := secrets.UseDatabase(ctx, c.Context, c.Tx, api.DatabaseUseIn{Module: module, Provision: provision, Empty: true}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *service) chooseCopy(

@@ -194,7 +194,7 @@ func (r runner) finish(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	return errors.Join(r.resumeSchedule(ctx, tx), r.c.Events.Publish(ctx, tx, r.outcomeEvent()))
+	return r.c.Events.Publish(ctx, tx, r.outcomeEvent())
 }
 
 // concludeBackup fails a backup that is torn or may be incomplete. What it has saved stays listed, because that is better than nothing.
@@ -231,11 +231,21 @@ func (r runner) finishChange(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	if slices.Contains(stopped, r.Module) && !r.Recovers {
+	if err := moduledata.Release(ctx, tx, r.ID); err != nil {
+		return err
+	}
+	toPush, err := cancelStopsOfComplete(ctx, r.c, tx)
+	if err != nil {
+		return err
+	}
+	switch {
+	case slices.Contains(toPush, r.Module):
+		r.Advice = "mesh push --behind starts " + strings.Join(toPush, " and ")
+	case slices.Contains(stopped, r.Module) && !r.Recovers:
 		r.Advice = r.stoppedAdvice(len(missing) > 0)
 	}
 	r.addToMessage(append(slices.Clip(r.Notes), r.Advice))
-	return moduledata.Release(ctx, tx, r.ID)
+	return nil
 }
 
 func (r *run) addToMessage(notes []string) {

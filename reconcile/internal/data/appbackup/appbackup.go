@@ -74,7 +74,7 @@ func Extension(config Config) extension.Extension {
 			{Name: workNewData, ShardBy: extension.ShardNone, Run: followNewData, Periodic: []extension.Periodic{{Key: "all", Every: newDataInterval}}},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
 		},
-		StatusHandlers: []extension.StatusHandler{detectConflicts, handleReturn, listWrittenPoints, forgetReportedEvictions, awaitReplacedNode},
+		StatusHandlers: []extension.StatusHandler{detectConflicts, handleReturn, listWrittenPoints, forgetReportedEvictions, detectReplacedNode},
 		SelfCheck:      selfCheck, AfterRestore: abandonRuns, Prune: pruneRuns, References: listReferences,
 	}
 }
@@ -99,9 +99,9 @@ DELETE FROM mesh.backup_runs WHERE id IN (
 }
 
 // abandonRuns ends the runs that were active when the mesh was backed up, which include that backup itself. It also pauses
-// the schedule: backups of modules whose data has not been restored yet would make the good ones expire.
+// the schedule until a recovery from a target has restored the modules.
 func abandonRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
-	_, pauseErr := tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = NULL`)
+	_, pauseErr := tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = NULL WHERE NOT EXISTS (SELECT FROM mesh.recovery WHERE state ? 'manual')`)
 	_, err := tx.Exec(ctx, `
 WITH forgotten AS (DELETE FROM mesh.backup_runs WHERE ended_at IS NULL AND kind = ANY($1))
 UPDATE mesh.backup_runs SET state = $2, message = $3, ended_at = mesh.mesh_now() WHERE ended_at IS NULL AND kind <> ALL($1)`,

@@ -52,5 +52,5 @@ func TestModuleAdministratorRestoresAMissingDatabaseOnlyOnItsServer(t *testing.T
 	}
 	run, err := api.BackupRestore.Do(t.Context(), owner, restoreOf(""))
 	m.check(err)
-	m.wantSuccess(run)
+	m.wantEnd(run, api.RunSucceeded)
 }

@@ -3,7 +3,7 @@
 // Every operation is a run: a stored list of steps, each of which is a command to a host or a release; see [stepKind].
 // A step is recorded in the transaction that starts it, so a controller that takes over neither loses nor repeats it.
 // Package reconcile/host/internal/appdata runs the commands, and package internal/protocol/backupstore defines what is at the
-// target. Package survey lists each module's data, and package recovery brings all modules back after a restore of the mesh.
+// target. Package survey lists each module's data, and package recovery brings all modules back after the loss of a machine.
 //
 // # Runs
 //
@@ -24,6 +24,11 @@
 //     ticket is valid during that step.
 //   - The target has the authoritative list of backups. The controller only caches it, and a restore reads it again.
 //     A mesh that was restored from an older backup therefore finds the newer ones.
+//
+// # A recovery from a file
+//
+// It marks and stops the modules that have lost data as one from a target does, but restores and pushes nothing. Once an operator has
+// restored or adopted the data, it cancels its own stops (recovery_manual.go).
 //
 // # The schedule
 //

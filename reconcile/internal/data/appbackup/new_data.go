@@ -71,8 +71,7 @@ SELECT ARRAY(SELECT module FROM mesh.due_backups UNION SELECT module FROM mesh.b
 		return nil, nil, err
 	}
 	for _, module := range p.ModulesWithData() {
-		lacksData := len(p.Incomplete[module]) > 0 || p.settings.Awaited.includes(module)
-		if lacksData || p.settings.excludes(module) || slices.Contains(waiting, module) {
+		if p.lacksData(module) || p.settings.excludes(module) || slices.Contains(waiting, module) {
 			continue
 		}
 		isNew := func(part api.BackupPart) bool { return survey.IndexOfPart(attempted[module], part) < 0 }

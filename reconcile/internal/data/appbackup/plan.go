@@ -342,6 +342,8 @@ func (p *planner) planChange(ctx context.Context, c change) (steps []step, err e
 	stop := releaseStep(actionStop, modules, releaseStep(actionStart, running)...)
 	stage, swap, commit := replacementSteps(c)
 	switch {
+	case c.move.Module == "" && p.lacksData(c.module): // the stop also gives a new machine the version that names the paths
+		steps = slices.Concat(stop, stage, swap)
 	case c.move.Module == "":
 		steps = slices.Concat(stage, stop, swap)
 	case c.backup == nil:

@@ -30,6 +30,8 @@ func newPlanner(ctx context.Context, q extension.Queryer, s settings) (*planner,
 	return &planner{Survey: *taken, q: q, settings: s}, nil
 }
 
+func (p *planner) lacksData(module string) bool { return len(p.Incomplete[module]) > 0 }
+
 // checkMounted is [survey.Survey.CheckMounted] for the version that will run.
 func (p *planner) checkMounted(module, node string, part api.BackupPart) error {
 	if p.restoresVersion {

@@ -91,7 +91,7 @@ func (p *planner) createOnNewServers(module string, dumps []api.BackupPart, m *r
 // createMissingDatabases makes a restore create the databases that it does not relocate, if the module waits for them. Their server
 // may be a new machine, or the destination of a restore that failed before it had created them.
 func (p *planner) createMissingDatabases(module string, dumps []api.BackupPart, m *relocation) error {
-	if !slices.Contains(slices.Concat(p.settings.Awaited[module], p.Incomplete[module]), api.OnlyDatabase) {
+	if !slices.Contains(p.Incomplete[module], api.OnlyDatabase) {
 		return nil
 	}
 	m.OnlyCreates = m.Module == ""

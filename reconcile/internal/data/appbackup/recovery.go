@@ -3,7 +3,6 @@ package appbackup
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -20,21 +19,22 @@ import (
 )
 
 var errNoRecovery = &api.Error{
-	Code: api.CodeNotFound, Message: "the mesh was not restored from its backup target",
+	Code: api.CodeNotFound, Message: "the mesh was not recovered from its backup target",
 	Remedy: "restore each module with mesh backup restore MODULE, or run mesh setup USER@HOST --recover TARGET for a new server",
 }
 
-// readRecovery returns errNoRecovery if there is none. To change it, the caller first locks the assignments.
+// readProgress returns the last recovery, or an empty one. To change it, the caller first locks the assignments.
+func readProgress(ctx context.Context, q extension.Queryer) (*recovery.Progress, error) {
+	return store.Value[*recovery.Progress](ctx, q, "read the progress of the recovery", `SELECT coalesce((SELECT state FROM mesh.recovery), '{}')`)
+}
+
+// readRecovery is like readProgress, but returns errNoRecovery unless that is from a target.
 func readRecovery(ctx context.Context, q extension.Queryer) (*recovery.Progress, error) {
-	state := &recovery.Progress{}
-	err := q.QueryRow(ctx, `SELECT state FROM mesh.recovery`).Scan(state)
-	if errors.Is(err, pgx.ErrNoRows) {
+	state, err := readProgress(ctx, q)
+	if err == nil && !state.IsFromTarget() {
 		return state, errNoRecovery
 	}
-	if err != nil {
-		return nil, fmt.Errorf("read the progress of the recovery: %w", err)
-	}
-	return state, nil
+	return state, err
 }
 
 func saveRecovery(ctx context.Context, tx pgx.Tx, r *recovery.Progress) error {
@@ -96,16 +96,10 @@ func checkRecovery(ctx context.Context, q extension.Queryer) (_ []api.Finding, w
 	return state.Findings(), state.ContinuingModules(), nil
 }
 
-// PrepareRecovery records what each node ran, and stops the modules whose data was on the first one, if that is requested.
-// The installer calls it on a database that it has just loaded, which still has that node's last declaration and report. No
+// PrepareRecovery stops the modules whose data was on the first node. For a recovery from a target, it also records what each node
+// ran. The installer calls it on a database that it has just loaded, which still has that node's last declaration and report. No
 // controller can therefore start a module without its data.
-func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from archive.Summary, requested bool) error {
-	if !requested {
-		if _, err := tx.Exec(ctx, `DELETE FROM mesh.recovery`); err != nil {
-			return fmt.Errorf("delete the record of an earlier recovery: %w", err)
-		}
-		return awaitDataOf(ctx, tx, from.Node, nil)
-	}
+func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from archive.Summary, fromTarget bool) error {
 	holds, err := moduledata.Holds(ctx, tx)
 	if err != nil {
 		return err
@@ -113,9 +107,15 @@ func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from 
 	if err := abandonRuns(ctx, c, tx, extension.Restore{}); err != nil { // their holds would prevent the stops
 		return err
 	}
-	earlier, err := readRecovery(ctx, tx)
-	if err != nil && !errors.Is(err, errNoRecovery) {
+	earlier, err := readProgress(ctx, tx)
+	if err != nil {
 		return err
+	}
+	if !fromTarget {
+		if err := markReplaced(ctx, c, tx, recovery.NewManual(c, earlier), from.Node); err != nil {
+			return err
+		}
+		return recoveryBackups{}.ResumeSchedule(ctx, tx, c.Clock.Now())
 	}
 	state := &recovery.Progress{Changing: slices.Sorted(maps.Keys(holds))}
 	if err := state.Prepare(ctx, c, tx, from, earlier); err != nil {
@@ -125,11 +125,8 @@ func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from 
 }
 
 func reassessLoss(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
-	state, err := readRecovery(ctx, tx)
-	if errors.Is(err, errNoRecovery) {
-		return nil
-	}
-	if err != nil {
+	state, err := readProgress(ctx, tx)
+	if err != nil || len(state.Modules) == 0 {
 		return err
 	}
 	if err := state.ReassessLoss(ctx, c, tx, module); err != nil {

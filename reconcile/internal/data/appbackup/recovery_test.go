@@ -97,7 +97,7 @@ func TestRecoveryReturnsDeployedVersionsWithTheirData(t *testing.T) {
 	m.release(api.ReleaseIn{Module: "idle", Kind: api.ReleaseScale})
 	m.record(application("shop", "never deployed", withVolume, withJobs))
 	m.record(application("site", "never deployed", withoutDatabase))
-	wantError(m, api.BackupRestore, recoverLost("n2"), "was not restored from its backup target")
+	wantError(m, api.BackupRestore, recoverLost("n2"), "was not recovered from its backup target")
 	m.backUpForRecovery("shop")("n2")
 	wantError(m, api.ReleaseStart, api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale, Stopped: new(false)}, "incomplete")
 
@@ -127,7 +127,7 @@ func TestRecoveryReturnsDeployedVersionsWithTheirData(t *testing.T) {
 	}
 	m.serving = true
 	m.wantNoLostWrites()
-	m.wantFindings(noBackupYet("unsaved"), "backup.incomplete: a restore or move has left the files of idle incomplete")
+	m.wantFindings(noBackupYet("unsaved"), "backup.incomplete: a recovery, restore or move has left the files of idle incomplete")
 }
 
 func TestRecoveryRestoresOnlyTheNodesThatAreLost(t *testing.T) {

@@ -92,7 +92,7 @@ func (m *mesh) wantStartRefusedUntilAdopted() {
 	wantError(m, api.ReleaseStart, api.ReleaseIn{Module: "shop"}, refusal)
 
 	m.wantEnd(do(m, api.BackupRestore, restore("", api.OnlyFiles)), api.RunSucceeded, "repeat the restore")
-	m.wantFindings("backup.incomplete: a restore or move has left the database of shop incomplete")
+	m.wantFindings("backup.incomplete: a recovery, restore or move has left the database of shop incomplete")
 	m.wantFix("backup.incomplete", "shop", "run mesh backup restore shop --only database,")
 	do(m, api.BackupAdopt, api.AdoptIn{Module: "shop"})
 	m.release(start)

@@ -24,18 +24,17 @@ const (
 // sweep has the active runs checked for unreachable nodes, and starts the backups that are due.
 func sweep(ctx context.Context, work *extension.Run, _ string) (string, error) {
 	var active []string
-	var due, abandoned, recovering bool
+	var due, abandoned, recovering, awaited bool
 	err := work.Store.QueryRow(ctx, `
 SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
-  EXISTS (SELECT FROM mesh.backup_settings WHERE coalesce(next_at <= mesh.mesh_now(),
-    awaited IS NOT NULL AND policy->>'schedule' <> '' AND NOT EXISTS (SELECT FROM mesh.recovery)))
-    OR EXISTS (`+startableSQL+`),
+  EXISTS (SELECT FROM mesh.backup_settings WHERE next_at <= mesh.mesh_now()) OR EXISTS (`+startableSQL+`),
   EXISTS (`+abandonedHoldsSQL+`) OR EXISTS (`+runningIncompleteSQL+`),
-  EXISTS (SELECT FROM mesh.recovery WHERE active)`).Scan(&active, &due, &abandoned, &recovering)
+  EXISTS (SELECT FROM mesh.recovery WHERE active),
+  EXISTS (`+awaitedSQL+`)`).Scan(&active, &due, &abandoned, &recovering, &awaited)
 	if err != nil {
 		return "", fmt.Errorf("check for active and due backups: %w", err)
 	}
-	if len(active) == 0 && !due && !abandoned && !recovering {
+	if len(active) == 0 && !due && !abandoned && !recovering && !awaited {
 		return extension.Done, nil
 	}
 	return extension.Done, work.Tx(ctx, func(tx pgx.Tx) error {
@@ -49,10 +48,15 @@ SELECT ARRAY(SELECT module FROM mesh.backup_runs WHERE ended_at IS NULL),
 				return err
 			}
 		}
-		if due { // first, because a release locks the settings and then the work of a run
-			if err := startIfDue(ctx, work.Context, tx); err != nil {
-				return err
-			}
+		var err error
+		switch { // first, because a release locks the settings and then the work of a run
+		case awaited: // backups of their empty data would make the good ones expire
+			err = convertAwaited(ctx, work.Context, tx)
+		case due:
+			err = startIfDue(ctx, work.Context, tx)
+		}
+		if err != nil {
+			return err
 		}
 		return work.Work.EnqueueMany(ctx, tx, workAdvance, active)
 	})
@@ -75,8 +79,6 @@ func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 	switch {
 	case !current.hasTarget():
 		return startDue(ctx, c, tx, p)
-	case current.Next == nil && current.Awaited != nil:
-		return advanceSchedule(ctx, c, tx, current.Policy)
 	case current.Next == nil:
 		return nil
 	}
@@ -93,7 +95,7 @@ func startIfDue(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 
 // markScheduled makes the backups due for one time of the schedule.
 func markScheduled(ctx context.Context, tx pgx.Tx, p *planner, now time.Time) error {
-	modules := slices.DeleteFunc(p.scheduledModules(), p.settings.Awaited.includes)
+	modules := p.scheduledModules()
 	if p.settings.Policy.Schedule != hourlySchedule {
 		return markDue(ctx, tx, modules, now)
 	}
@@ -138,7 +140,7 @@ func startDue(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) 
 	}
 	scheduled := p.scheduledModules()
 	for _, module := range startable {
-		if !slices.Contains(scheduled, module) || p.settings.Awaited.includes(module) {
+		if !slices.Contains(scheduled, module) {
 			if err := clearDue(ctx, tx, module); err != nil {
 				return err
 			}
@@ -191,10 +193,6 @@ func (r *run) startIfIdle(ctx context.Context, c *extension.Context, tx pgx.Tx, 
 
 // startCovered plans and stores an operator's backup of a module that the schedule covers.
 func (r *run) startCovered(ctx context.Context, c *extension.Context, tx pgx.Tx, p *planner) error {
-	if p.settings.Awaited.includes(r.Module) {
-		paused := p.settings.Awaited.pausedFinding(r.Module)
-		return failure(paused.Message + "; " + paused.Fix)
-	}
 	if err := p.planBackup(r); err != nil {
 		return err
 	}

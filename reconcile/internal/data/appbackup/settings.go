@@ -41,7 +41,6 @@ type settings struct {
 	Location, Recipient, Node string
 	Policy                    api.BackupPolicy
 	Next                      *time.Time
-	Awaited                   awaitedData
 	LocalTo                   string            // see [api.BackupStatus.LocalTo]
 	ReplacedBy                *api.BackupWriter // see [api.BackupStatus.ReplacedBy]
 }
@@ -54,8 +53,8 @@ var errNoTarget = &api.Error{
 func readSettings(ctx context.Context, q extension.Queryer) (s settings, err error) {
 	var writer writerState // the installer also reads the tables of release 0.6, which lack this column
 	err = q.QueryRow(ctx, `
-SELECT location, recipient, node, policy, next_at, awaited, CASE WHEN allow_local THEN '' ELSE local_to END, to_jsonb(s)->'writer'
-FROM mesh.backup_settings s`).Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Next, &s.Awaited, &s.LocalTo, &writer)
+SELECT location, recipient, node, policy, next_at, CASE WHEN allow_local THEN '' ELSE local_to END, to_jsonb(s)->'writer'
+FROM mesh.backup_settings s`).Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy, &s.Next, &s.LocalTo, &writer)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return s, errNoTarget

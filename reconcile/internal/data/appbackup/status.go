@@ -134,6 +134,13 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 		if slices.Contains(willRestore, module) {
 			refusal.Remedy = "let the recovery restore it; if that waits for you, a warning backup.recovery says so"
 		}
+		restorable, err := mayHaveBackups(ctx, c.Store, module)
+		if err != nil {
+			return nil, err
+		}
+		if !restorable {
+			refusal.Remedy = "the mesh has no backup target, so accept the data as it is with mesh backup adopt " + module
+		}
 		if holds[module].Run == "" {
 			findings = append(findings, api.Finding{Check: "backup.incomplete", Severity: extension.SeverityError, Message: refusal.Message, Fix: refusal.Remedy})
 		}
@@ -145,6 +152,16 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	}
 	superseded, err := checkSupersededVolumes(ctx, c.Store, func(module string) bool { return len(incomplete[module]) > 0 || conflicts.Of(module) != nil })
 	return append(findings, superseded...), err
+}
+
+// mayHaveBackups reports whether the mesh has a target, or the module a restore point.
+func mayHaveBackups(ctx context.Context, q extension.Queryer, module string) (bool, error) {
+	current, err := readOptionalSettings(ctx, q)
+	if err != nil {
+		return false, err
+	}
+	points, err := readPoints(ctx, q, module)
+	return current.hasTarget() || len(points) > 0, err
 }
 
 // checkBackups reports failed and missed backups, and a target that the present recovery key cannot open.
@@ -194,7 +211,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	if err != nil {
 		return nil, err
 	}
-	findings = slices.Concat(findings, checkLocalTarget(current), p.checkHosts(), uncovered, emptied, p.checkAwaited())
+	findings = slices.Concat(findings, checkLocalTarget(current), p.checkHosts(), uncovered, emptied)
 	missed, err := readMissed(ctx, c.Store)
 	if err != nil {
 		return nil, err
@@ -206,7 +223,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	for _, m := range modules {
 		findings = append(findings, p.checkTrial(m)...)
 		switch due := missedTime(current, missed[m.Module], c.Clock.Now()); {
-		case !m.Scheduled, current.Awaited.includes(m.Module):
+		case !m.Scheduled:
 		case m.LastRun != nil && m.LastRun.State == api.RunFailed:
 			findings = append(findings, failedBackupFinding(*m.LastRun))
 		case due != nil:

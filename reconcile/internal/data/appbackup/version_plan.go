@@ -190,6 +190,20 @@ func (s *service) addVersionSteps(ctx context.Context, tx pgx.Tx, p *planner, r 
 	return p.planEnvironment(ctx, r, record.Environment)
 }
 
+// addLostImages makes an operator's restore of missing data download the backup's images, if the registry lacks them. A file need
+// not have images, and a rebuild is of the newest commit, which may not be the deployed one.
+func (s *service) addLostImages(ctx context.Context, tx pgx.Tx, p *planner, r *run, record *moduleversion.Record) error {
+	if !p.lacksData(r.Module) || r.Recovers || r.Version.Local || (record.Gaps != "" && !record.LacksOnlyFiles) {
+		return nil
+	}
+	download, err := s.planVersionDownload(ctx, tx, p, r, record)
+	if err != nil {
+		return err
+	}
+	r.Plan = append(download, r.Plan...)
+	return nil
+}
+
 // replacesUnsavedPath reports whether a restore overwrites a directory that its point cannot have, because only the restored
 // version or its settings name it.
 func (p *planner) replacesUnsavedPath(r *run) bool {

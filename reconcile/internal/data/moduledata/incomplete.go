@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
-// Incomplete holds, by module, the data that a restore or move has yet to put in place: [api.OnlyDatabase], [api.OnlyFiles] or
-// both. Nothing may run on such data.
+// Incomplete holds, by module, the data that is lost, or that a restore or move has yet to put in place: [api.OnlyDatabase],
+// [api.OnlyFiles] or both. Nothing may run on such data.
 type Incomplete map[string][]string
 
 // ReadIncomplete returns the modules whose data is incomplete.
@@ -43,7 +43,7 @@ func (all Incomplete) WithSharers(shares map[string]map[string]string) map[strin
 // Refusal returns the error for a request that needs all of a module's data.
 func (all Incomplete) Refusal(module string) *api.Error {
 	return &api.Error{
-		Code: api.CodeBlocked, Message: fmt.Sprintf("a restore or move has left the %s of %s incomplete", strings.Join(all[module], " and "), module),
+		Code: api.CodeBlocked, Message: fmt.Sprintf("a recovery, restore or move has left the %s of %s incomplete", strings.Join(all[module], " and "), module),
 		Remedy: "run " + RestoreCommand(module, all[module]) + ", or accept the data as it is with mesh backup adopt " + module,
 	}
 }

@@ -16,11 +16,12 @@ func backupAdoptCommand(a *cli.App) *cobra.Command {
 	var in api.AdoptIn
 	command := &cobra.Command{
 		Use:   "adopt MODULE [--older]",
-		Short: "Set which copy of its data a module keeps after a restore of the mesh",
-		Long: "Choose which copy of its data a module keeps after a restore of the mesh. If the data has moved since the\n" +
+		Short: "Set which copy of its data a module keeps after a recovery of the mesh",
+		Long: "Choose which copy of its data a module keeps after a recovery of the mesh. If the data has moved since the\n" +
 			"mesh's backup, the nodes that have or use either copy are not pushed until you have chosen. By default\n" +
 			"the module keeps the copy that it is running with. No data is copied or deleted.\n\n" +
-			"The command also accepts the data that a failed restore or removal has left, so that the module can start.",
+			"The command also accepts the data that a lost machine, or a failed restore or removal, has left, so that\n" +
+			"the module can start. A lost database or volume is then empty.",
 		Example: "  mesh backup adopt shop",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -141,7 +141,7 @@ func (r *Progress) markLost(ctx context.Context, c *extension.Context, tx pgx.Tx
 		if len(lost) == 0 || data.Removals[module].Run != "" {
 			continue
 		}
-		if err := r.stopWithoutData(ctx, c, tx, data, module, lost); err != nil {
+		if err := r.StopWithoutData(ctx, c, tx, data, module, dataKinds(lost)); err != nil {
 			return err
 		}
 	}
@@ -159,12 +159,20 @@ func (r *Progress) lostParts(data *survey.Survey, parts []api.BackupPart) []api.
 	})
 }
 
-// stopWithoutData marks a module's lost data as incomplete, and stops the modules that use it.
-func (r *Progress) stopWithoutData(ctx context.Context, c *extension.Context, tx pgx.Tx, data *survey.Survey, module string, lost []api.BackupPart) error {
-	missing, users := slices.Clone(data.Incomplete[module]), []string{module}
-	for _, part := range lost {
-		missing = append(missing, survey.DataKind(part))
+func dataKinds(parts []api.BackupPart) (kinds []string) {
+	for _, part := range parts {
+		kinds = append(kinds, survey.DataKind(part))
 	}
+	return kinds
+}
+
+// StopWithoutData marks some kinds of a module's data as incomplete, and stops the modules that use them.
+func (r *Progress) StopWithoutData(ctx context.Context, c *extension.Context, tx pgx.Tx, data *survey.Survey, module string, kinds []string) error {
+	if r.Manual && isPartOfMesh(data, module) {
+		return nil
+	}
+	missing := slices.Concat(data.Incomplete[module], kinds)
+	users := []string{module}
 	if slices.Contains(missing, api.OnlyDatabase) {
 		users = append(users, data.Sharers(module)...)
 	}
@@ -188,11 +196,8 @@ func (r *Progress) stopWithoutData(ctx context.Context, c *extension.Context, tx
 
 // withdrawLoss completes the data that counts as missing only because a node was named as lost.
 func (r *Progress) withdrawLoss(ctx context.Context, c *extension.Context, tx pgx.Tx, data *survey.Survey, name string) error {
-	lostKinds := func(module string) (kinds []string) {
-		for _, part := range r.lostParts(data, append(data.OwnedData(module), data.AssignedData(module)...)) {
-			kinds = append(kinds, survey.DataKind(part))
-		}
-		return kinds
+	lostKinds := func(module string) []string {
+		return dataKinds(r.lostParts(data, append(data.OwnedData(module), data.AssignedData(module)...)))
 	}
 	before := map[string][]string{}
 	for module := range data.Incomplete {
@@ -238,13 +243,7 @@ func (r *Progress) ReassessLoss(ctx context.Context, c *extension.Context, tx pg
 		return err
 	}
 	if lost := r.lostParts(data, data.AssignedData(module)); len(lost) > 0 {
-		return r.stopWithoutData(ctx, c, tx, data, module, lost)
+		return r.StopWithoutData(ctx, c, tx, data, module, dataKinds(lost))
 	}
 	return r.cancelStops(ctx, c, tx, data, module)
-}
-
-// LostWith returns the parts of a module that the loss of one node takes.
-func LostWith(data *survey.Survey, node, module string) []api.BackupPart {
-	loss := Progress{Nodes: map[string]*recoveredNode{node: {Lost: true}}}
-	return loss.lostParts(data, data.OwnedData(module))
 }

@@ -194,7 +194,7 @@ func (r recoverer) followRun(ctx context.Context, tx pgx.Tx, m *recoveredModule)
 }
 
 func adviseEmptyStart(module string) string {
-	return fmt.Sprintf("to start without the data, run mesh database use %s --empty if it has a database, and then mesh backup adopt %[1]s", module)
+	return "to start without the data, run mesh backup adopt " + module
 }
 
 // restoreModule restores the missing parts of a module's newest backup to where they were.

@@ -28,6 +28,7 @@ type Progress struct {
 	Changing   []string                    `json:"changing,omitempty"`  // the modules that were being restored or moved at the backup
 	Scheduled  bool                        `json:"scheduled,omitempty"` // it has resumed the backups
 	Resealed   []schema.Sealed             `json:"resealed,omitempty"`
+	Manual     bool                        `json:"manual,omitempty"` // see [NewManual]
 }
 
 // step is the progress of a node or module. It is deferred while it waits for an operator or a silent node.
@@ -62,6 +63,9 @@ type recoveredModule struct {
 	Awaited      step      `json:"awaited,omitzero"` // its last obstacle
 	AwaitedSince time.Time `json:"awaitedSince,omitzero"`
 }
+
+// IsFromTarget reports whether the controller recovers the modules by itself, or has done so.
+func (r *Progress) IsFromTarget() bool { return r.FirstNode != "" }
 
 // IsActive reports whether the recovery has started, and has unfinished steps.
 func (r *Progress) IsActive() bool {
