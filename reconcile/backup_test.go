@@ -327,8 +327,8 @@ func TestRestoreSupersedesNewerGenerations(t *testing.T) {
 	m.Config.Database = url
 	m.Start()
 	defer m.Stop() // stop the controller before test cleanup drops its database
-	if state := m.Node("n2"); len(state.Reasons) == 0 || !strings.Contains(state.Reasons[0].Message, "restored") {
-		t.Errorf("n2 is %s with reasons %v, want a reason that mentions the restore", state.State, state.Reasons)
+	if state := m.Node("n2"); len(state.Reasons) == 0 || !strings.Contains(state.Reasons[0].Message, "recovered") {
+		t.Errorf("n2 is %s with reasons %v, want a reason that mentions the recovery", state.State, state.Reasons)
 	}
 	n2.Report(func(r *schema.Report) {
 		r.Seen, r.Applied, r.AppliedHash, r.Outcome = 50, 50, reconciletest.Digest("newer"), "applied"

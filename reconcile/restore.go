@@ -59,7 +59,7 @@ func Resume(ctx context.Context, in ResumeInput) (out AdoptOutput, err error) {
 		})
 	})
 	if err != nil {
-		return out, fmt.Errorf("activate the restored mesh on node %s: %w", in.Backup.Node, err)
+		return out, fmt.Errorf("activate the recovered mesh on node %s: %w", in.Backup.Node, err)
 	}
 	return out, nil
 }

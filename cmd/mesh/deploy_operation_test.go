@@ -181,7 +181,7 @@ func TestLongDeployEndsWithoutItsRelease(t *testing.T) {
 		{"role revoked", "lacks permission", api.OperationFailed, func() { m.run("operator", "revoke", "ci", "deployer", "-y").wantExit(exitDone) }},
 		{"operator expired", "has expired", api.OperationFailed, func() { m.execSQL(`UPDATE mesh.operators SET expires = now() WHERE name = 'ci'`) }},
 		{"token replaced", "was replaced", api.OperationFailed, func() { reconciletest.Do(m.Mesh, api.OperatorRenew, api.OperatorTokenIn{Name: "ci"}) }},
-		{"mesh restored", "restored from a backup", api.OperationCancelled, func() {
+		{"mesh restored", "recovered from a backup", api.OperationCancelled, func() {
 			m.Transact(func(tx pgx.Tx) error {
 				return m.Host.RecordRestore(t.Context(), tx, extension.Restore{Epoch: 2, Node: "n1", Manifests: []string{}})
 			})

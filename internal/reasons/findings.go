@@ -51,7 +51,7 @@ var Findings = Group{
 			"finish the recovery; or mesh backup schedule"},
 		{"backup.recovery", "a node or module is not back after mesh-genesis restore --from", "follow the message; repeat that command for a failed step"},
 		{"backup.replaced", "error: another mesh, such as a recovery of this one, has taken the backup target", "turn its machine off, or take the target back with mesh backup target"},
-		{"backup.ahead", "error: a module's data moved after the backup that the mesh was restored from", "mesh backup adopt MODULE"},
+		{"backup.ahead", "error: a module's data moved after the backup that the mesh was recovered from", "mesh backup adopt MODULE"},
 		{"backup.incomplete", "error: a recovery, restore or move has left a module's data incomplete", "mesh backup restore MODULE, or mesh backup adopt MODULE"},
 		{"databases.cluster", "postgres-cluster accepts no writes, or the next failure would stop them", "mesh database ls"},
 		{"databases.connections", "a module uses at least 80% of the connections that its PostgreSQL database may have", "fix its leak, or raise the limit"},

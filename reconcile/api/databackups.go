@@ -28,7 +28,7 @@ var (
 	BackupRestore = Call[RestoreIn, BackupRun]{"backups", "restore", "mesh:backups:restore", Mutation}
 	// BackupMove starts a run that moves a module's data to another node, by way of the target.
 	BackupMove = Call[MoveIn, BackupRun]{"backups", "move", "mesh:backups:restore", Mutation}
-	// BackupAdopt chooses between two copies of a module's data, after a restore of the mesh has forgotten a move.
+	// BackupAdopt chooses between two copies of a module's data, after a recovery of the mesh has forgotten a move.
 	BackupAdopt = Call[AdoptIn, AdoptOut]{"backups", "adopt", "mesh:backups:restore", Mutation}
 	// BackupRunShow returns the progress of a run.
 	BackupRunShow = Call[BackupRunRef, BackupRun]{"backups", "run", "mesh:backups:read", Query}

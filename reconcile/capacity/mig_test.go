@@ -171,7 +171,7 @@ func TestLayoutChangeRecoversOrFailsClearly(t *testing.T) {
 	m.expectChange(2, "", "")
 	m.request(threeSlices)
 	m.inTx(func(tx pgx.Tx) error { return m.Hosts[0].RecordRestore(t.Context(), tx, extension.Restore{Epoch: 2}) })
-	m.expectChange(2, api.MIGFailed, "restored")
+	m.expectChange(2, api.MIGFailed, "recovered")
 	expectAPIError(m.mesh, api.MIGSet, api.MIGSetIn{Node: "n1", GPU: "0000:01:00.0", Layout: "off"}, api.CodeNotFound, "no NVIDIA card")
 	expectAPIError(m.mesh, api.MIGSet, api.MIGSetIn{Node: "n1", GPU: cardAddress, Layout: "half"}, api.CodeInvalidInput, "not a MIG profile")
 }

@@ -87,7 +87,7 @@ type BackupIn struct {
 
 // BackupClaim identifies the mesh that wants to write to a target.
 type BackupClaim struct {
-	Mesh  string `json:"mesh"`           // random, and new after each restore of the mesh
+	Mesh  string `json:"mesh"`           // random, and new after each recovery of the mesh
 	Epoch int64  `json:"epoch,omitzero"` // of the mesh's last restore, if it has had one
 	Force bool   `json:"force,omitzero"` // take the target from any writer
 }

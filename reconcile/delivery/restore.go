@@ -17,7 +17,7 @@ import (
 )
 
 // silentSinceRestore explains why a node is not pushed.
-const silentSinceRestore = "the node has not reported since the mesh was restored, and may have newer data"
+const silentSinceRestore = "the node has not reported since the mesh was recovered, and may have newer data"
 
 // aheadOfBackup reports whether the node has received pushes that the restored mesh has forgotten.
 func (p Pushed) aheadOfBackup() bool {
@@ -48,7 +48,7 @@ func (in pushInputs) possibleMove(last Pushed) *api.PlanWarning {
 		return nil
 	}
 	return &api.PlanWarning{
-		Message: fmt.Sprintf("%s may have moved from here to %s, which has not reported since the mesh was restored", module, in.silent[0]),
+		Message: fmt.Sprintf("%s may have moved from here to %s, which has not reported since the mesh was recovered", module, in.silent[0]),
 		Remedy:  "push again when it has, or if it is lost, run mesh node forget " + in.silent[0],
 	}
 }

@@ -68,7 +68,7 @@ func (f nodeStatus) behindReasons() []api.Reason {
 	case f.Pushed == 0:
 		reasons = append(reasons, api.Reason{Code: NeverPushed, Message: "no declaration has been pushed to this node yet"})
 	case f.PushedHash == "":
-		reasons = append(reasons, api.Reason{Code: DeclarationChanged, Message: "the mesh was restored from a backup since the last push"})
+		reasons = append(reasons, api.Reason{Code: DeclarationChanged, Message: "the mesh was recovered from a backup since the last push"})
 	case f.Hash != f.PushedHash:
 		reasons = append(reasons, api.Reason{Code: DeclarationChanged, Message: f.describeUnpushedChanges()})
 	}

@@ -18,7 +18,7 @@ import (
 // brackets is omitted if one of its fields is empty. A key "TYPE FIELD=VALUE" takes precedence over "TYPE".
 var sentences = map[string]string{
 	"audit.sealed":               "The audit log was sealed up to position {@}",
-	"backup.ahead":               "The data of {@} has moved since the backup that the mesh was restored from",
+	"backup.ahead":               "The data of {@} has moved since the backup that the mesh was recovered from",
 	"backup.failed":              "A backup task for {@} failed",
 	"backup.failed kind=backup":  "The backup of {@} failed",
 	"backup.failed kind=move":    "The move of the data of {@} failed",

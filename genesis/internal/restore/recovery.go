@@ -24,7 +24,7 @@ import (
 
 // ErrModulesNotRecovered ends a recovery from a target that has brought back only the mesh itself.
 var ErrModulesNotRecovered = errors.New("the mesh is recovered, but its modules are not: an earlier release wrote the backup, " +
-	"or the recovery began with --file; continue as in docs/operations/backup.md#restore-the-mesh")
+	"or the recovery began with --file; continue as in docs/operations/backup.md#recover-the-mesh-from-a-file")
 
 // recoverFromTarget starts the control plane unless an earlier run has, and then has it recover the modules. For mesh setup, it
 // runs only the requested stage.

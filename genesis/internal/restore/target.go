@@ -171,7 +171,7 @@ func (r *restorer) choosePart(name string) backupstore.Part {
 	from, part := r.target.find(name)
 	switch {
 	case from == nil:
-		fmt.Fprintf(r.Out, "      warning: the backup has no %s; see docs/operations/backup.md#restore-the-mesh\n", name)
+		fmt.Fprintf(r.Out, "      warning: the backup has no %s; see docs/operations/backup.md#recover-the-mesh-from-a-file\n", name)
 	case from.ID != r.target.backups[0].ID:
 		fmt.Fprintf(r.Out, "      warning: the backup has no %s, so they are those of %s\n", name, from.Time.UTC().Format(time.RFC3339))
 	}

@@ -35,7 +35,7 @@ var eventTypes = []struct{ name, subjects, fields, when string }{
 	{"backup.failed", "module/NAME", "run kind backup by message dataInPlace cancelledBy",
 		"A backup, restore or move fails or is cancelled, or a trial finds a fault. With `dataInPlace`, it has taken effect, and must not be repeated."},
 	{"backup.skipped", "module/NAME", "run kind backup by message", "A trial restore finds no fault, but cannot check the whole backup."},
-	{"backup.ahead", "module/NAME", "message", "A node reports that the module's data has moved since the backup that the mesh was restored from."},
+	{"backup.ahead", "module/NAME", "message", "A node reports that the module's data has moved since the backup that the mesh was recovered from."},
 	{"backup.superseded", "module/NAME", "node laterUse message",
 		"A node returns after the module's data has moved off it. `laterUse` is `possible` if its copy may have writes that the module lacks."},
 	{"certificate.issued", "certificate/HOST", "expires", "An ACME order succeeds."},

@@ -20,7 +20,7 @@ import (
 
 const dialTimeout = 20 * time.Second
 
-var errRestoreMesh = errors.New("only mesh-genesis restore can restore the mesh")
+var errRestoreMesh = errors.New("only mesh-genesis restore can recover the mesh")
 
 // meshCopier stores a part of the mesh's own backup. The step's ticket selects the one that the controller sends.
 type meshCopier struct {

@@ -65,7 +65,7 @@ func (p *pass) describeStalled(node string) string {
 	case p.nodes[node].pushed.Suspended != "":
 		return "node " + node + " is suspended"
 	case p.nodes[node].pushed.Restored: // it may be ahead of the backup
-		return "node " + node + " has not been pushed since the mesh was restored"
+		return "node " + node + " has not been pushed since the mesh was recovered"
 	case slices.Contains(p.silent, node) && p.nodes[node].pushed.Report.Node != "": // a rejoin deletes the report
 		return "node " + node + " does not report"
 	}

@@ -196,7 +196,7 @@ func checkAdoptable(ctx context.Context, p *planner, running datageneration.Reco
 			refusal.Remedy = "add it with mesh node invite " + node + "; if it is lost, pass --older and restore the module"
 			return refusal
 		case inventory.PredatesRestore(pushed.Report):
-			refusal.Message += ", which has not reported since the mesh was restored"
+			refusal.Message += ", which has not reported since the mesh was recovered"
 			refusal.Remedy = "wait for it; if it is lost, run mesh node forget " + node
 			return refusal
 		}

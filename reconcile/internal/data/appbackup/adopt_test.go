@@ -46,7 +46,7 @@ func (m *mesh) pushUntilApplied() {
 
 func TestRestoredMeshKeepsTheDataThatHasMoved(t *testing.T) {
 	m := newMeshBehindAMove(t)
-	m.wantPushRefused("has not reported since the mesh was restored", "n1", "n2", "n3")
+	m.wantPushRefused("has not reported since the mesh was recovered", "n1", "n2", "n3")
 	m.tick()
 	m.wantPushRefused("mesh backup adopt shop", "n1", "n2", "n3", "n4")
 	wantError(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}, "database shop on postgres@n4 and files on n4")

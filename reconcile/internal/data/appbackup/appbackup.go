@@ -106,7 +106,7 @@ func abandonRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extensi
 WITH forgotten AS (DELETE FROM mesh.backup_runs WHERE ended_at IS NULL AND kind = ANY($1))
 UPDATE mesh.backup_runs SET state = $2, message = $3, ended_at = mesh.mesh_now() WHERE ended_at IS NULL AND kind <> ALL($1)`,
 		[]string{api.RunBackup, api.RunTrial},
-		api.RunFailed, "the mesh was restored from a backup taken during the run, which may have taken effect; check with mesh doctor")
+		api.RunFailed, "the mesh was recovered from a backup taken during the run, which may have taken effect; check with mesh doctor")
 	if err := errors.Join(pauseErr, err); err != nil {
 		return fmt.Errorf("end backup runs after the restore: %w", err)
 	}

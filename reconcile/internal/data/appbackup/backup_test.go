@@ -87,7 +87,7 @@ func TestDoctorReportsFailedAndMissedBackups(t *testing.T) {
 	m.exec(`UPDATE mesh.recovery_key SET recipient = 'age1other'`)
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error { return abandonRuns(ctx, nil, tx, extension.Restore{}) })
 	m.wantFindings("backup.key: backups at the target still need the previous recovery key",
-		"backup.paused: scheduled backups are paused since the mesh was restored")
+		"backup.paused: scheduled backups are paused since the mesh was recovered")
 }
 
 func TestBackupFailsWhenItsNodeStaysUnreachable(t *testing.T) {

@@ -131,7 +131,7 @@ func checkClusterAdoptable(ctx context.Context, p *planner, module string, older
 		refusal.Message += ", whose members the mesh does not know"
 		refusal.Remedy = "run mesh assign " + dbcluster.Module + " --node NODE for each; if they are lost, pass --older and restore the module"
 	default:
-		refusal.Message += ", most of whose members have not reported since the mesh was restored"
+		refusal.Message += ", most of whose members have not reported since the mesh was recovered"
 		refusal.Remedy = "wait for them, or run mesh node forget --relocate-stateful for those that are lost"
 	}
 	return refusal

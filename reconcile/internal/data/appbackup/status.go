@@ -196,7 +196,7 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 			"choose an empty target for the new key: mesh backup target DIRECTORY|S3_URL --key-file recovery.key")
 	}
 	if current.Next == nil && current.Policy.Schedule != "" {
-		warn("backup.paused", "scheduled backups are paused since the mesh was restored",
+		warn("backup.paused", "scheduled backups are paused since the mesh was recovered",
 			fmt.Sprintf("restore only the data of nodes that were lost, then run mesh backup schedule '%s'", current.Policy.Schedule))
 	}
 	p, err := newPlanner(ctx, c.Store, current)

@@ -134,7 +134,7 @@ func cancelAfterRestore(ctx context.Context, c *extension.Context, tx pgx.Tx, _ 
 	}
 	for _, m := range all {
 		if m.busy() && !m.Operation.installed() {
-			if err := s.fail(ctx, m, "cancelled, because the mesh was restored from a backup; the operation may have run since that was taken"); err != nil {
+			if err := s.fail(ctx, m, "cancelled, because the mesh was recovered from a backup; the operation may have run since that was taken"); err != nil {
 				return err
 			}
 		}

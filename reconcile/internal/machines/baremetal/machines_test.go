@@ -171,7 +171,7 @@ func TestRestoreCancelsAnEraseOrder(t *testing.T) {
 	m.transact(func(ctx context.Context, tx pgx.Tx) error {
 		return m.Hosts[0].RecordRestore(ctx, tx, extension.Restore{Epoch: 2})
 	})
-	m.wantFailure("r1", api.MachineFailed, "restored from a backup")
+	m.wantFailure("r1", api.MachineFailed, "recovered from a backup")
 	refused(m, api.MachineInstall, installation("r2", "A"), "may have changed since the inspection")
 	m.wantErases(0)
 }

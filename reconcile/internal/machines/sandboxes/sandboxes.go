@@ -54,7 +54,7 @@ func wake(ctx context.Context, c *extension.Context, tx pgx.Tx) error {
 }
 
 func deleteAfterRestore(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
-	return markDeleted(ctx, tx, "the mesh was restored from a backup", false, `true`)
+	return markDeleted(ctx, tx, "the mesh was recovered from a backup", false, `true`)
 }
 
 func deleteOfTenant(ctx context.Context, c *extension.Context, tenant string) (outcome string, err error) {

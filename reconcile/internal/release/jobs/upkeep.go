@@ -43,7 +43,7 @@ func abandonRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extensi
 	return store.Exec(ctx, tx, "end job runs after the restore", `
 WITH forgotten AS (DELETE FROM mesh.job_schedules)
 UPDATE mesh.job_runs SET state = $1, message = $2, payload = NULL, ended_at = mesh.mesh_now() WHERE ended_at IS NULL`,
-		api.JobUnknown, "the mesh was restored from a backup taken during the run")
+		api.JobUnknown, "the mesh was recovered from a backup taken during the run")
 }
 
 // checkSchedules reports the scheduled jobs that are overdue or whose last run did not succeed.

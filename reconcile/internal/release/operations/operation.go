@@ -187,7 +187,7 @@ func (s *service) cancelAfterRestore(ctx context.Context, _ *extension.Context, 
 		return err
 	}
 	for _, op := range unfinished {
-		cause := &api.Error{Code: api.CodeConflict, Message: op.Name() + " was cancelled, because the mesh was restored from a backup"}
+		cause := &api.Error{Code: api.CodeConflict, Message: op.Name() + " was cancelled, because the mesh was recovered from a backup"}
 		if err := s.finish(ctx, tx, op, api.OperationCancelled, cause); err != nil {
 			return err
 		}

@@ -116,7 +116,7 @@ func (p *planner) skipSilentNodes() {
 	for i, s := range p.steps {
 		if s.Optional && inventory.PredatesRestore(p.last[s.Node].Report) {
 			p.steps[i].State = api.StepDeferred
-			p.steps[i].Message = "the node has not reported since the mesh was restored; when it has, run mesh push " + s.Node
+			p.steps[i].Message = "the node has not reported since the mesh was recovered; when it has, run mesh push " + s.Node
 		}
 	}
 }
@@ -276,7 +276,7 @@ func (p *planner) checkStep(s step) []api.Blocked {
 	}
 	switch {
 	case last.Restored:
-		return block(nodeNotReady, s.Node+" has not been pushed to since the mesh was restored", "mesh push "+s.Node)
+		return block(nodeNotReady, s.Node+" has not been pushed to since the mesh was recovered", "mesh push "+s.Node)
 	case s.cleansUp(), s.Spare > 0 && s.Optional:
 		return nil
 	case last.Suspended != "" && p.isPart() && s.Kind == api.StepReplica: // since the request; see [runner.skipIfDeparted]

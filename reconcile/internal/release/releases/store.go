@@ -244,7 +244,7 @@ UNION ALL SELECT '', m.digest || m.document::text, 'declared', 'needed for rollb
 func abandonUnfinished(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
 	_, err := tx.Exec(ctx, `
 UPDATE mesh.releases SET progress = NULL, states = NULL, finished_at = mesh.mesh_now(), status = status || jsonb_build_object(
-  'state', 'failed', 'message', 'the mesh was restored from a backup', 'finished', mesh.mesh_now())
+  'state', 'failed', 'message', 'the mesh was recovered from a backup', 'finished', mesh.mesh_now())
 WHERE finished_at IS NULL`)
 	if err != nil {
 		return fmt.Errorf("end unfinished releases after the restore: %w", err)

@@ -113,7 +113,7 @@ func (r *Progress) nameAsLost(ctx context.Context, c *extension.Context, tx pgx.
 	}
 	if node.State == api.StepDone || HasSurvived(last) {
 		return &api.Error{
-			Code: api.CodeConflict, Message: name + " has reported since the mesh was restored, so its data is newer than the backups",
+			Code: api.CodeConflict, Message: name + " has reported since the mesh was recovered, so its data is newer than the backups",
 			Remedy: "omit --lost " + name + "; if it was lost later, use mesh backup restore MODULE --to NODE",
 		}
 	}
