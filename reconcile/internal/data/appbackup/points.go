@@ -37,13 +37,17 @@ func (p storedPoint) directory() string {
 // hosts returns the nodes that have the point's parts.
 func (p storedPoint) hosts() (nodes []string) {
 	for _, part := range p.Parts {
-		if part.Node == dbcluster.AllMembers {
-			part.Node = p.Member
-		}
-		nodes = append(nodes, part.Node)
+		nodes = append(nodes, p.hostOf(part))
 	}
 	slices.Sort(nodes)
 	return slices.Compact(nodes)
+}
+
+func (p storedPoint) hostOf(part api.BackupPart) string {
+	if part.Node == dbcluster.AllMembers {
+		return p.Member
+	}
+	return part.Node
 }
 
 // pointSteps returns the steps that write the run's restore point. They need no target.

@@ -40,18 +40,23 @@ func describeOutcomes(steps []api.BackupStep) string {
 	return text.String()
 }
 
-// forgetLostPoints unlists the restore points that were only on the nodes that a recovery has replaced.
+// forgetLostPoints takes the parts on the nodes that a recovery has replaced out of the restore points, and unlists those that have no other.
 func forgetLostPoints(ctx context.Context, tx pgx.Tx, state *recovery.Progress) error {
 	points, err := queryPoints(ctx, tx, `(point->>'time')::timestamptz < $1`, state.Started)
 	if err != nil {
 		return err
 	}
-	var lost []string
 	for _, point := range points {
-		hosts := point.hosts()
-		if len(hosts) > 0 && len(slices.DeleteFunc(hosts, state.IsReplaced)) == 0 {
-			lost = append(lost, point.ID)
+		if !slices.ContainsFunc(point.hosts(), state.IsReplaced) {
+			continue
+		}
+		point.Parts = slices.DeleteFunc(point.Parts, func(part api.BackupPart) bool { return state.IsReplaced(point.hostOf(part)) })
+		err := store.Exec(ctx, tx, "unlist the lost parts of restore point "+point.ID, `
+WITH unlisted AS (DELETE FROM mesh.restore_points WHERE id = $1 AND $3)
+UPDATE mesh.restore_points SET point = $2 WHERE id = $1 AND NOT $3`, point.ID, point.RestorePoint, len(point.Parts) == 0)
+		if err != nil {
+			return err
 		}
 	}
-	return store.Exec(ctx, tx, "unlist the restore points of the lost nodes", `DELETE FROM mesh.restore_points WHERE id = ANY($1)`, lost)
+	return nil
 }
