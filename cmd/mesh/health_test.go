@@ -129,6 +129,30 @@ func (m *sickMesh) wantModuleFindings(want ...string) {
 	}
 }
 
+func TestStopUntilTheDataIsBackSendsNoAllClear(t *testing.T) {
+	m := newSickMesh(t)
+	exited := schema.Fault{Reason: schema.FaultExited, ExitCode: new(1)}
+	m.report(func(r *schema.Report, _ schema.Declaration) {
+		setFault(r, "web", "failed", "exited with code 1", exited)
+		setFault(r, "shop", "failed", "exited with code 1", exited)
+	})
+	m.awaitEvents(1, "module.failing", "module/shop")
+	m.awaitEvents(1, "module.failing", "module/web")
+
+	m.exec(`
+INSERT INTO mesh.data_generations (module, missing) VALUES ('shop', '{database}');
+INSERT INTO mesh.stopped_modules (module) VALUES ('shop'), ('web')`)
+	m.awaitEvents(1, "module.recovered", "module/web") // the same check has seen shop
+	m.awaitEvents(0, "module.recovered", "module/shop")
+	m.run("status", "shop").wantStdout("stopped until it has its data", "next: mesh doctor")
+
+	m.report(func(*schema.Report, schema.Declaration) {})
+	m.exec(`DELETE FROM mesh.data_generations; DELETE FROM mesh.stopped_modules`)
+	if data := string(m.awaitEvents(1, "module.recovered", "module/shop")[0].Data); strings.Contains(data, api.ModuleStopped) {
+		t.Errorf("event = %s, want one of a module that serves", data)
+	}
+}
+
 func TestEveryViewShowsTheSameVerdict(t *testing.T) {
 	m := newSickMesh(t)
 	m.run("status", "web").wantStdout("web: ok, 1/1 ready")

@@ -181,6 +181,7 @@ var HeldBack = Group{
 		{"DataBusy", "a restore, move or removal of the module is in progress, or its data is incomplete", "mesh backup status"},
 		{"DataDeleted", "a removal did not finish, and may have deleted part of the module's data", "mesh rm MODULE --delete-data"},
 		{"DataAhead", "the module's data moved after the backup that the mesh was recovered from", "mesh backup adopt MODULE"},
+		{"NewerThanBackup", "a node keeps a change that came after the backup that the mesh was recovered from", "deploy a new build, or mesh deploy MODULE --retry"},
 		{"NodeNotReady", "a node that the release needs is unreachable, suspended, or not pushed to since a restore", "mesh node show NODE"},
 		{"TooFewMembers", "postgres-cluster would have fewer than three members, or lose a majority at once", "mesh deploy postgres-cluster --replicas 3"},
 		{"DatabasePending", "no replica can be added until the module's change of database is deployed", hint.Apply("MODULE")},

@@ -21,6 +21,10 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
+// RecoveredBuild is the build ID of a manifest that a module's backup has, and that the mesh's earlier backup lacks. Its commit may be
+// lost too, so the module is not behind until its source differs from that of its last recorded build.
+const RecoveredBuild = "recovered"
+
 // moduleBuildState combines a module's source, current manifest, last build and assignments.
 type moduleBuildState struct {
 	name, repository, path string
@@ -245,7 +249,7 @@ WITH RECURSIVE names AS (
 )
 SELECT last.* FROM (SELECT module FROM names UNION ALL SELECT unnest($1)) n CROSS JOIN LATERAL (
   SELECT module, id, outcome, commit, tree, recipe, coalesce(result->'error'->>'message', ''), coalesce(result->'error'->>'reason', ''),
-    CASE WHEN outcome IN ('built', 'unchanged') THEN job->'targets'->'required' END
+    CASE WHEN outcome IN ('built', 'unchanged') THEN job->'targets'->'required' END, noticed_commit
   FROM mesh.builds b WHERE b.module = n.module AND outcome <> '' AND outcome <> 'cancelled' AND purpose <> 'candidate'
     AND (outcome = 'built' OR NOT job ? 'promote')
   ORDER BY requested_at DESC LIMIT 1) AS last`
@@ -257,15 +261,18 @@ func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *modul
 	if err != nil {
 		return fmt.Errorf("read each module's last build: %w", err)
 	}
-	var name, outcome, reason string
+	var name, outcome, reason, noticed string
 	var last catalogue.BuildFacts
 	var targets []string
-	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason, &targets}, func() error {
+	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason, &targets, &noticed}, func() error {
 		build := last
 		build.Failed = (outcome == string(schema.OutcomeFailed) && !lacksBase(reason) && reason != schema.ReasonBuilderOutdated) ||
 			outcome == string(schema.OutcomeRefused)
 		m := index.getOrCreate(name)
 		m.last, m.lastTargets = &build, slices.Clone(targets)
+		if m.build == RecoveredBuild && noticed == m.source.Commit {
+			m.manifest.Promoted = true // as after a promotion, a build of the source would replace it with other files
+		}
 		return nil
 	})
 	if err != nil {

@@ -19,6 +19,9 @@ type ModuleIn struct {
 // Collect creates a support bundle.
 var Collect = Kind{Name: "node.collect", Lane: LaneBulk, RetrySafe: true, AnyProtocol: true, Timeout: 5 * time.Minute, Payload: NodeIn{}}
 
+// ReadDeclaration returns the node's last signed declaration, which a recovered mesh may lack.
+var ReadDeclaration = Kind{Name: "node.declaration", Lane: LaneBulk, RetrySafe: true, Timeout: time.Minute, Payload: NodeIn{}}
+
 // NodeIn is the empty payload of commands that apply to the whole node.
 type NodeIn struct{}
 

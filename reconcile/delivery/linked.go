@@ -29,9 +29,17 @@ type pushScope struct {
 	rollsBack  bool                   // the push rolls a node back, so no volume holds a module back
 }
 
-// readPushScope finds the modules that must stay as they are because a push leaves out another. nodes is nil for a push to all.
+// readPushScope finds the modules that must stay as they are because a push leaves out another, or because they have a [KeptVersion].
+// nodes is nil for a push to all.
 func readPushScope(ctx context.Context, q inventory.Queryer, unfinished Unfinished, selected *selection, nodes []string, retry bool) (pushScope, error) {
 	scope := pushScope{unfinished: selected.limitUnfinished(unfinished), linked: map[string]api.Blocked{}, selection: selected}
+	kept, err := ReadKeptVersions(ctx, q)
+	if err != nil {
+		return scope, err
+	}
+	for _, k := range kept {
+		scope.linked[k.Module] = k.Blocked()
+	}
 	if err := scope.holdReplacedModules(ctx, q, retry); err != nil {
 		return scope, err
 	}

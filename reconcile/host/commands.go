@@ -60,6 +60,7 @@ func (cr *commandRouter) consumeCommands(ctx context.Context, conn *bus.Conn) {
 	collect := func(ctx context.Context, _ command.Order) (any, error) {
 		return cr.bundler.collectSupportBundle(ctx, machine, runner.Journal)
 	}
+	readDeclaration := func(context.Context, command.Order) (any, error) { return cr.node.currentDeclaration(), nil }
 	handlers := slices.Concat(
 		machine.Handlers(), cr.backupHandlers(), cr.databaseHandlers(tunnels), cr.guests.vmHandlers(jobs, tunnels), cr.site.siteHandlers())
 	runner = openCommandRunner(ctx, commands.Config{
@@ -85,6 +86,7 @@ func (cr *commandRouter) consumeCommands(ctx context.Context, conn *bus.Conn) {
 			commands.Handler{Kind: command.TunnelForward, Do: tunnels.Open, RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.TunnelCopy, Do: tunnels.CopyHandler(cr.data.copyFiles), RefusedWith: command.Exec.Name},
 			commands.Handler{Kind: command.Collect, Do: collect},
+			commands.Handler{Kind: command.ReadDeclaration, Do: readDeclaration},
 			commands.Handler{Kind: command.PartitionGPU, Do: cr.devices.handlePartitionGPU},
 			commands.Handler{Kind: command.Upgrade, Do: cr.upgrader.prepareUpgrade, Leave: cr.upgrader.requestRestart, Back: cr.upgrader.verifyUpgrade},
 		),

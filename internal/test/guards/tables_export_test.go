@@ -60,7 +60,7 @@ var omittedTables = map[string]string{
 		allowed_sources catalogue.git_servers required_plugins plugin_migrations legacy_defaults
 		legacy_plaintext numbered_redis_urls unchecked_modules controller_protocol`,
 	"temporary measures, which no apply may end": `cordoned_nodes drained_assignments suspended_nodes mesh_tenant_states module_holds
-		rejected_versions sandboxes`,
+		rejected_versions kept_versions sandboxes`,
 	"sources, and what was built from them": `catalogue.sources catalogue.mesh_files catalogue.commits catalogue.snapshots
 		catalogue.snapshot_parts catalogue.snapshot_versions catalogue.generated_files catalogue.release_tags manifests
 		manifest_documents upstreams toolchain_images broken_modules`,

@@ -61,7 +61,7 @@ func Extension(config Config) extension.Extension {
 		Name:         "data-backups",
 		Requires:     []string{"inventory", "secrets", "commands", "jobs", "releases", "backup"},
 		Migrations:   extension.Migrations(migrationFiles, "data-backups"),
-		CommandKinds: append([]command.Kind{command.ErasePoint, datagate.Confirm, command.MeasureData}, command.BackupKinds...),
+		CommandKinds: append([]command.Kind{command.ErasePoint, datagate.Confirm, command.MeasureData, command.ReadDeclaration}, command.BackupKinds...),
 		Gives:        extension.Ports{DataBackups: s},
 		API:          s.apiMethods,
 		Catalog:      extension.Catalog{Actions: []string{api.BackupTargetSet.Action, api.BackupStart.Action, api.BackupRestore.Action}},

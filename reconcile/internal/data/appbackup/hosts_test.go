@@ -415,6 +415,11 @@ func (h *host) execute(c pendingCommand) {
 		if !h.succeeds(c.Kind) {
 			state = command.StateFailed
 		}
+	case command.ReadDeclaration.Name:
+		result, _ = json.Marshal(h.declared)
+		if !h.succeeds(c.Kind) {
+			state = command.StateFailed
+		}
 	case command.StopJob.Name:
 		var in command.StopJobIn
 		h.check(json.Unmarshal(c.Payload, &in))

@@ -151,7 +151,9 @@ func (s *service) advanceRecovery(ctx context.Context, work *extension.Run, _ st
 	if err != nil {
 		return "", err
 	}
-	controller := recovery.Controller{Backups: recoveryBackups{s}, Delivery: s.Delivery, Releases: s.Releases, ReaddressBuilder: s.ReaddressBuilder}
+	controller := recovery.Controller{
+		Backups: recoveryBackups{s}, Delivery: s.Delivery, Releases: s.Releases, ReaddressBuilder: s.ReaddressBuilder, ReadCommand: readCommandResponse,
+	}
 	var again bool
 	err = work.Tx(ctx, func(tx pgx.Tx) error {
 		if err := inventory.LockAssignments(ctx, tx); err != nil {

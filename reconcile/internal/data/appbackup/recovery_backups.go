@@ -65,6 +65,11 @@ func describeFirstRun(ctx context.Context, q extension.Queryer, clause string, a
 	return described, nil
 }
 
+func readCommandResponse(ctx context.Context, q extension.Queryer, id string) (recovery.Response, error) {
+	c, err := readCommand(ctx, q, id)
+	return recovery.Response{State: c.state, Message: c.message, Ended: c.ended, Result: c.result}, err
+}
+
 func (recoveryBackups) ResumeSchedule(ctx context.Context, tx pgx.Tx, now time.Time) error {
 	current, err := readOptionalSettings(ctx, tx)
 	if err != nil {

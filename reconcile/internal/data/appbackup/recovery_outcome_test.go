@@ -7,6 +7,8 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/builds"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -43,6 +45,20 @@ func TestRecoveryLeavesNoFalseStatement(t *testing.T) {
 	}
 }
 
+func TestRecoveryListsOnlyTheSurvivingPartsOfARestorePoint(t *testing.T) {
+	m := newMesh(t)
+	m.backUp()
+	m.wantSuccess(do(m, api.BackupRestore, restoreOf(""))) // writes a restore point
+	m.recoverWithSurvivors(m.backUpForRecovery("shop"), "n1")
+	m.wantRecovery(api.RunSucceeded, "done shop: running, with its data")
+
+	points := do(m, api.BackupList, api.BackupModuleIn{Module: "shop"}).Points
+	if len(points) != 1 || len(points[0].Parts) != 1 || points[0].Parts[0].Node != "n2" {
+		t.Fatalf("restore points = %+v, want one with only the database on n2", points)
+	}
+	m.wantSuccess(do(m, api.BackupRestore, restoreOf(points[0].ID)))
+}
+
 func TestRecoveredNewerBuildDoesNotCountAsRolledBack(t *testing.T) {
 	m := newRecoveredMesh(t, func(m *mesh) {
 		m.record(application("shop", "2", withVolume))
@@ -54,6 +70,11 @@ func TestRecoveredNewerBuildDoesNotCountAsRolledBack(t *testing.T) {
 	}
 	if plan := do(m, api.DeliveryPlan, api.PlanIn{Nodes: []string{"n2"}}); len(plan.RolledBack) > 0 {
 		t.Errorf("rolled back = %q, want none", plan.RolledBack)
+	}
+	manifests, err := inventory.Manifests(t.Context(), m.Store)
+	m.check(err)
+	if got := manifests["shop"].Build; got != builds.RecoveredBuild {
+		t.Errorf("the build of the newest manifest = %q, want %q", got, builds.RecoveredBuild)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 	"github.com/mesh-control/mesh/reconcile/inventory"
@@ -194,15 +195,13 @@ func TestRecoveryKeepsDataThatMovedAfterTheBackup(t *testing.T) {
 	m.setFault("n4", "")
 	m.wantRecovery(api.RunRunning, "deferred node n4")
 	do(m, api.BackupAdopt, api.AdoptIn{Module: "shop"})
-	m.wantRecovery(api.RunRunning, "deferred node n4: keeps running changes")
-	m.pushUntilApplied()
 	m.wantRecovery(api.RunSucceeded, "done shop: running")
 	m.wantNotLogged("restore.", "stop shop", "n1 start shop")
 	m.wantNoLostWrites()
 }
 
-// newRecoveryBehindADeploy returns a mesh that has lost shop's database with n2. The recovery waits for a push to n1, which runs a
-// version that the backup lacks.
+// newRecoveryBehindADeploy returns a mesh that has lost shop's database with n2. n1 runs a version that the backup lacks,
+// and has failed to return its declaration.
 func newRecoveryBehindADeploy(t *testing.T) *mesh {
 	m := newMesh(t)
 	lose := m.backUpForRecovery("shop")
@@ -210,8 +209,9 @@ func newRecoveryBehindADeploy(t *testing.T) *mesh {
 	m.release(api.ReleaseIn{Module: "shop"})
 	lose("n2")
 	m.hosts["n1"].joinedIn = m.epoch
+	m.broken = command.ReadDeclaration.Name
 	do(m, api.BackupRestore, recoverLost("n2"))
-	m.wantRecovery(api.RunRunning, "deferred node n1: keeps running changes", "deferred shop")
+	m.wantRecovery(api.RunRunning, "failed node n1: did not return its declaration", "deferred shop")
 	m.record(application("shop", "2", withVolume))
 	m.settle()
 	return m

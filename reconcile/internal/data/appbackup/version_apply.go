@@ -112,7 +112,7 @@ func recordLaterBuild(ctx context.Context, tx pgx.Tx, record *moduleversion.Reco
 	if err != nil || known {
 		return err
 	}
-	return inventory.RecordManifest(ctx, tx, record.Manifest, record.Manifests[record.Manifest], "")
+	return inventory.RecordManifest(ctx, tx, record.Manifest, record.Manifests[record.Manifest], builds.RecoveredBuild)
 }
 
 // storeManifests makes a version's builds known. They replace no newer build.

@@ -152,11 +152,27 @@ func (f ruleFinder) findPassed(r Route) (rules []rule) {
 			rules = append(rules, old.rulesAfterRemoval(m.Module)...)
 			continue
 		}
+		rules = append(rules, f.findLost(old)...)
 		for _, e := range f.set.Entries {
 			isForeign := !m.IsSelectedBy(e.RouteSelector) && !m.Inherits(e)
 			if isForeign && old.requires(e) && (!e.Removed || f.set.keeps(m.Module, e)) {
 				rules = append(rules, rule{Entry: e, path: old.Prefix(), openCommand: e.RemoveCommand()})
 			}
+		}
+	}
+	return rules
+}
+
+// findLost returns what one of the module's deployed routes requires, and the mesh has no entry for. A surviving node got that after the
+// backup from which the mesh was recovered. The ingress answers 503 until an operator has replaced it.
+func (f ruleFinder) findLost(old ServedRoute) (rules []rule) {
+	if old.Module != f.module.Module {
+		return nil
+	}
+	for _, id := range ParseIDs(old.PasswordID).List() {
+		entry := Entry{Target: old.Module, ID: id}
+		if f.set.isDeployed(old.Module, entry) && !slices.ContainsFunc(f.set.Entries, func(e Entry) bool { return e.ID == id }) {
+			rules = append(rules, rule{Entry: entry, path: old.Prefix(), openCommand: "deploy that first, and then run mesh route unprotect " + old.Module})
 		}
 	}
 	return rules

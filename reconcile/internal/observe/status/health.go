@@ -22,6 +22,7 @@ type assessment struct {
 	source    api.ModuleStatus
 	schedules []jobs.Schedule
 	removal   moduledata.Hold // zero unless the module is being removed
+	lacksData bool
 	// deployments holds the module's state on its nodes, except on lost nodes whose replicas were replaced.
 	deployments []deployment
 }
@@ -32,9 +33,15 @@ type deployment struct {
 	*api.NodeModule
 }
 
+func (d deployment) keepsNewerVersion() bool {
+	return slices.ContainsFunc(d.Blocked, func(b api.Blocked) bool { return b.Reason == delivery.NewerThanBackup })
+}
+
 // assess sets the fields of summary that interpret the others. nodes are those that have the module.
-func assess(summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delivery.ObservedNode, schedules []jobs.Schedule, removal moduledata.Hold) {
-	a := assessment{ModuleSummary: summary, source: source, schedules: schedules, removal: removal}
+func assess(
+	summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delivery.ObservedNode, schedules []jobs.Schedule, removal moduledata.Hold, lacksData bool,
+) {
+	a := assessment{ModuleSummary: summary, source: source, schedules: schedules, removal: removal, lacksData: lacksData}
 	lost := map[string]bool{}
 	for _, replica := range summary.Replicas.Nodes {
 		lost[replica.Node] = a.wasReplaced(replica)
@@ -252,7 +259,7 @@ func (a assessment) deployFails() bool {
 			p.Message, p.Cause, p.Fault = "the last push failed on "+p.Node, failureOn(d.node, *d.NodeModule), faultOn(d.node, a.Module)
 			return a.problem(d.Outcome, p, "mesh why "+a.Module+" "+p.Node)
 		}
-		if len(d.Blocked) > 0 && a.Manifest != "" {
+		if len(d.Blocked) > 0 && a.Manifest != "" && !d.keepsNewerVersion() {
 			p.Message, p.Cause = "held back from "+p.Node, api.Messages(d.Blocked)
 			if a.Replicas.Stopped {
 				p.Message = "stopped, and " + p.Message
@@ -345,6 +352,8 @@ func (a assessment) starting() bool {
 func (a assessment) idle() bool {
 	delayed := slices.IndexFunc(a.Replicas.Nodes, func(r api.Replica) bool { return r.State == api.ReplicaDelayed })
 	switch {
+	case a.Replicas.Stopped && a.lacksData: // a start would be refused
+		return a.set(api.HealthIdle, api.ModuleStopped, "stopped until it has its data", "mesh doctor")
 	case a.Replicas.Stopped:
 		return a.set(api.HealthIdle, api.ModuleStopped, "stopped", "mesh start "+a.Module)
 	case a.Replicas.Wanted > 0 || len(a.deployments) > 0:
@@ -388,6 +397,9 @@ func (a assessment) behind() bool {
 // ahead reports a version that was deployed after the backup that the mesh was restored from. A deploy could replace it with an older one.
 func (a assessment) ahead() bool {
 	for _, d := range a.deployments {
+		if d.keepsNewerVersion() {
+			return a.set(api.HealthBehind, api.ModulePending, api.Messages(d.Blocked), "mesh why "+a.Module)
+		}
 		if d.Running != "" && d.Running != d.Declared && recovery.RunningGeneration(d.node.Report) > d.node.Pushed {
 			return a.set(api.HealthBehind, api.ModulePending, d.node.Name+" runs a version that the mesh has no record of deploying", "mesh plan "+d.node.Name)
 		}

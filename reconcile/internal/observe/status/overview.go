@@ -28,16 +28,17 @@ import (
 // snapshot holds the state of some modules, from their commits to their nodes. The maps are keyed by module, unless
 // noted otherwise.
 type snapshot struct {
-	modules   []api.ModuleStatus
-	replicas  *replicaCounter
-	builds    map[string]*api.Build
-	releases  map[string]*api.Release
-	schedules map[string][]jobs.Schedule
-	sandboxes map[string][]api.SandboxPool
-	removals  map[string]moduledata.Hold
-	routes    map[string][]api.Route
-	manifests map[string]schema.Manifest // by digest
-	commits   map[string]api.Commit      // by hash
+	modules    []api.ModuleStatus
+	replicas   *replicaCounter
+	builds     map[string]*api.Build
+	releases   map[string]*api.Release
+	schedules  map[string][]jobs.Schedule
+	sandboxes  map[string][]api.SandboxPool
+	removals   map[string]moduledata.Hold
+	incomplete map[string]*api.Error
+	routes     map[string][]api.Route
+	manifests  map[string]schema.Manifest // by digest
+	commits    map[string]api.Commit      // by hash
 }
 
 // loadSnapshot reads the named modules, or all if names is nil. It also describes the versions in extraManifests.
@@ -92,6 +93,9 @@ func (s *statusService) loadModuleHistory(ctx context.Context, q extension.Query
 		return err
 	}
 	if snap.removals, err = moduledata.Removals(ctx, q); err != nil {
+		return err
+	}
+	if snap.incomplete, err = inventory.IncompleteData(ctx, q); err != nil {
 		return err
 	}
 	if snap.sandboxes, err = sandboxes.Pools(ctx, q, snap.modules); err != nil {
@@ -159,7 +163,7 @@ func (snap *snapshot) summarize(module api.ModuleStatus) api.ModuleSummary {
 		summary.Deployed = &api.Version{Manifest: digest, Commit: snap.commit(snap.manifests[digest].Source.Commit)}
 	}
 	summary.Replicas.Sandboxes = snap.sandboxes[name]
-	assess(&summary, module, snap.replicas.nodesOf[name], snap.schedules[name], snap.removals[name])
+	assess(&summary, module, snap.replicas.nodesOf[name], snap.schedules[name], snap.removals[name], snap.incomplete[name] != nil)
 	return summary
 }
 

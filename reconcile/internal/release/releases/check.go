@@ -148,7 +148,10 @@ func (p *planner) checkReplica(ctx context.Context, q extension.Queryer, node st
 		return leavesData, nil
 	}
 	if p.Kind == api.ReleaseDeploy && !p.Retry {
-		return p.findRejection(node), nil
+		return cmp.Or(p.findKeptVersion(node), p.findRejection(node)), nil
+	}
+	if kept := p.findKeptVersion(node); kept != nil && p.Kind == api.ReleaseScale && !slices.Contains(p.stopped, p.Module) {
+		return kept, nil
 	}
 	if p.Kind != api.ReleaseDeploy && p.switching[replica{Module: p.Module, Node: node}] && len(jobs.ReleaseJobs(p.Module, next.Resources)) > 0 {
 		return &api.Blocked{
@@ -185,6 +188,15 @@ func (p *planner) checkVolumes(ctx context.Context, q extension.Queryer, node st
 		p.Warnings = distinct(append(p.Warnings, warnings...))
 	}
 	return blocked, err
+}
+
+// findKeptVersion keeps a deploy or start from returning a surviving node to the version in the mesh's backup.
+func (p *planner) findKeptVersion(node string) *api.Blocked {
+	target := delivery.KeptVersion{Module: p.Module, Node: node, Assigned: p.Targets[node].state().Modules[p.Module]}
+	if !slices.Contains(p.kept, target) {
+		return nil
+	}
+	return new(target.Blocked())
 }
 
 func (p *planner) findRejection(node string) *api.Blocked {

@@ -16,6 +16,7 @@ type meshFacts struct {
 	holds       map[string]moduledata.Hold // by module
 	conflicts   moduledata.Conflicts
 	rejections  delivery.Rejections
+	kept        []delivery.KeptVersion
 	stopped     []string
 	unreachable []string
 	runningJobs map[string][]string // by node: the modules with an unfinished job run
@@ -31,6 +32,9 @@ func readMeshFacts(ctx context.Context, q extension.Queryer, targets []string) (
 		return nil, err
 	}
 	if f.rejections, err = delivery.ReadRejections(ctx, q); err != nil {
+		return nil, err
+	}
+	if f.kept, err = delivery.ReadKeptVersions(ctx, q); err != nil {
 		return nil, err
 	}
 	if f.stopped, err = inventory.Stopped(ctx, q); err != nil {

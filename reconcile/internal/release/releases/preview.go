@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
+	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -68,9 +69,18 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		return plan, nil
 	}
 	plan.Stopped = slices.Contains(p.stopped, p.Module)
-	if plan.Stopped {
-		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: p.Module + " stays stopped until mesh start " + p.Module})
+	if !plan.Stopped {
+		return plan, nil
 	}
+	incomplete, err := inventory.IncompleteData(ctx, q)
+	if err != nil {
+		return plan, err
+	}
+	until := "mesh start " + p.Module
+	if incomplete[p.Module] != nil {
+		until = "it has its data; see mesh doctor"
+	}
+	plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: p.Module + " stays stopped until " + until})
 	return plan, nil
 }
 

@@ -350,6 +350,11 @@ func (r *runner) finish(ctx context.Context) error {
 			return err
 		}
 	}
+	if r.State == api.ReleaseSucceeded && r.Kind == api.ReleaseDeploy && !r.isPart() {
+		if err := delivery.ForgetKeptVersions(ctx, r.tx, r.Module); err != nil {
+			return err
+		}
+	}
 	if r.Kind == api.ReleaseScale {
 		if err := capacity.EndReplacement(ctx, r.tx, r.Module, r.key(), r.Failure != "" && r.CancelledBy == ""); err != nil {
 			return err

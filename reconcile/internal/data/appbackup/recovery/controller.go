@@ -19,6 +19,15 @@ type Controller struct {
 	Releases extension.Workflows
 	// ReaddressBuilder tells a node's builder the mesh's new address.
 	ReaddressBuilder func(ctx context.Context, tx pgx.Tx, node string) error
+	// ReadCommand returns [pgx.ErrNoRows] if the command has been deleted.
+	ReadCommand func(ctx context.Context, q extension.Queryer, id string) (Response, error)
+}
+
+// Response is what a host has done with a command so far.
+type Response struct {
+	State, Message string
+	Ended          bool
+	Result         []byte
 }
 
 // Backups gives access to the modules' backups.

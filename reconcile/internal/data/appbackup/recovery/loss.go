@@ -227,6 +227,7 @@ func (r *Progress) cancelStops(ctx context.Context, c *extension.Context, tx pgx
 			if err := inventory.SetStopped(ctx, c, tx, user, false); err != nil {
 				return err
 			}
+			m.Start = false // only the replicas that were sent as stopped need a release
 		}
 	}
 	return nil

@@ -242,6 +242,11 @@ func (r recoverer) restoreModule(ctx context.Context, tx pgx.Tx, module string, 
 			m.Notes = append(m.Notes, choice.note)
 		}
 	}
+	if m.Later != nil {
+		if err := r.chooseAfterLaterVersion(ctx, tx, m, &in); err != nil {
+			return err
+		}
+	}
 	return r.startRun(ctx, tx, m, in, source)
 }
 
@@ -291,6 +296,9 @@ func (r recoverer) startModule(ctx context.Context, tx pgx.Tx, module string, m 
 	}
 	if m.Release != "" { // it has failed, and no operator has started the module since
 		return nil
+	}
+	if err := r.checkNotDowngraded(ctx, tx, module, m.Later); err != nil {
+		return err
 	}
 	release := api.ReleaseWorkflow{Module: module, Kind: api.ReleaseScale, By: r.By, Reason: "start after the recovery", WithData: true, Nodes: unapplied}
 	if m.Start {

@@ -32,7 +32,7 @@ type recoverer struct {
 	blocked  map[string]api.Blocked // by module: why a lost node cannot be sent it
 }
 
-// CollectSections returns the extensions' additions to the declarations that remain to be sent.
+// CollectSections returns the extensions' additions to the declarations that may still be sent.
 func (r *Progress) CollectSections(ctx context.Context, c *extension.Context) (map[string]extension.Section, error) {
 	labels, err := store.Value[map[string]map[string]string](ctx, c.Store, "read the nodes' labels",
 		`SELECT coalesce(jsonb_object_agg(name, labels), '{}') FROM mesh.nodes`)
@@ -41,7 +41,7 @@ func (r *Progress) CollectSections(ctx context.Context, c *extension.Context) (m
 	}
 	sections := map[string]extension.Section{}
 	for name := range labels {
-		if node := r.Nodes[name]; node == nil || node.isFinished() {
+		if node := r.Nodes[name]; node == nil || (node.isFinished() && !node.Lost) {
 			continue
 		}
 		if sections[name], err = c.Sections(ctx, extension.Node{Name: name, Labels: labels[name]}); err != nil {
@@ -136,6 +136,8 @@ func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node
 		return r.reinstall(ctx, tx, node, last)
 	case last.Restored && !HasSurvived(last) && len(last.Resources) > 0:
 		return failure("is a new machine; to restore its data, repeat the recovery's command with --lost " + name)
+	case last.Restored && protocol.RunningGeneration(last.Report) > last.Generation:
+		return r.reconnectChanged(ctx, tx, node, last)
 	default:
 		if last.Restored {
 			if _, err := r.send(ctx, tx, last, last.State, slices.Collect(maps.Keys(node.Versions))); err != nil {
@@ -162,12 +164,19 @@ func (r recoverer) nodeObstacle(name string, node *recoveredNode, last delivery.
 	case last.Suspended != "":
 		return "is " + last.Suspended + "; mesh node resume " + name
 	case node.Lost:
-	case protocol.RunningGeneration(last.Report) == 0 && HasSurvived(last):
+	case hidesChanges(last):
 		return fmt.Sprintf("has a host that is too old to report changes after the backup; compare with mesh plan %s, and run mesh push %[1]s", name)
-	case protocol.RunningGeneration(last.Report) > last.Generation:
-		return fmt.Sprintf("keeps running changes that the backup lacks; repeat them, compare with mesh plan %s, and run mesh push %[1]s", name)
 	}
 	return ""
+}
+
+// hidesChanges reports whether a surviving node may have been changed after the backup, and its host cannot return its declaration.
+func hidesChanges(last delivery.Pushed) bool {
+	running := protocol.RunningGeneration(last.Report)
+	if running == 0 {
+		return HasSurvived(last)
+	}
+	return running > last.Generation && last.Report.Protocol() < schema.Protocol
 }
 
 // reinstall sends a lost node's new machine the modules that it ran. Those without their data are stopped, so they get no container.

@@ -45,6 +45,7 @@ type recoveredNode struct {
 	Outdated bool                      `json:"outdated,omitempty"` // its host was of an earlier release at the backup
 	Versions map[string]splice.Version `json:"versions"`           // what it ran at the backup, by module
 	Unsent   []string                  `json:"unsent,omitempty"`   // the modules that a lost node has yet to be sent
+	Command  string                    `json:"command,omitempty"`  // that reads a surviving node's declaration
 }
 
 type recoveredModule struct {
@@ -55,6 +56,7 @@ type recoveredModule struct {
 	Backup  string               `json:"backup,omitempty"` // that it has restored
 	Locked  []api.EscrowedSecret `json:"locked,omitempty"` // its restore waits for these
 	Notes   []string             `json:"notes,omitempty"`
+	Later   *laterVersion        `json:"later,omitempty"`
 	Release string               `json:"release,omitempty"` // the last one that starts it
 	// DoneBefore counts the steps that were done when that release began. A failed start is repeated once more are, because the
 	// module may depend on one of them.
@@ -137,6 +139,11 @@ func (r *Progress) Start(ctx context.Context, c *extension.MethodContext, in api
 	}
 	if in.Secrets != nil {
 		r.Resealed = append(r.Resealed, in.Secrets.Sealed...)
+	}
+	for _, node := range r.Nodes {
+		if node.State == api.StepFailed {
+			node.Command = ""
+		}
 	}
 	for _, m := range r.Modules {
 		m.Locked = nil

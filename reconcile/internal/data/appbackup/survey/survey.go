@@ -51,7 +51,7 @@ func Take(ctx context.Context, q extension.Queryer) (s *Survey, err error) {
 	if s.pending, err = inventory.PendingVolumes(ctx, q, ""); err != nil {
 		return nil, err
 	}
-	if s.Deployed, err = readDeployed(ctx, q); err != nil {
+	if s.Deployed, err = readDeployed(ctx, q, s.Mesh); err != nil {
 		return nil, err
 	}
 	if s.Incomplete, err = moduledata.ReadIncomplete(ctx, q); err != nil {
@@ -70,7 +70,7 @@ func Take(ctx context.Context, q extension.Queryer) (s *Survey, err error) {
 	return s, err
 }
 
-func readDeployed(ctx context.Context, q extension.Queryer) (map[string]map[string]schema.Manifest, error) {
+func readDeployed(ctx context.Context, q extension.Queryer, mesh compose.Mesh) (map[string]map[string]schema.Manifest, error) {
 	byNode, err := store.Value[map[string]map[string]string](ctx, q, "list the deployed modules", `
 SELECT coalesce(jsonb_object_agg(name, body->'modules'), '{}') FROM mesh.nodes,
   LATERAL (SELECT body FROM mesh.declarations WHERE node = name ORDER BY epoch DESC, generation DESC LIMIT 1) d`)
@@ -93,7 +93,11 @@ SELECT coalesce(jsonb_object_agg(name, body->'modules'), '{}') FROM mesh.nodes,
 			if deployed[module] == nil {
 				deployed[module] = map[string]schema.Manifest{}
 			}
-			deployed[module][node] = documents[digest]
+			document, known := documents[digest]
+			if !known { // a surviving node got it after the mesh's backup, and its files must still be backed up
+				document = mesh.Manifests[module].Document
+			}
+			deployed[module][node] = document
 		}
 	}
 	return deployed, nil
