@@ -17,6 +17,8 @@ const (
 	dataAhead   = "DataAhead"
 	dataDeleted = "DataDeleted"
 	beingScaled = "BeingScaled"
+	// NewerThanBackup holds a module that has a [KeptVersion].
+	NewerThanBackup = "NewerThanBackup"
 )
 
 // readBusyModules returns why a push must leave alone each module that is being restored, moved, removed or scaled, or is left incomplete.

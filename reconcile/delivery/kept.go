@@ -17,9 +17,6 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// NewerThanBackup is the reason code for a module that has a [KeptVersion].
-const NewerThanBackup = "NewerThanBackup"
-
 // Adopt stores the declaration that a node runs, and that the restored mesh lacks, as the node's last one. The node still needs a
 // push, to learn the new epoch. Declarations have no assignments, so a module gets its desired one if it runs as desired, and otherwise
 // that of last.
