@@ -61,7 +61,8 @@ func BenchmarkShellAtBackup(b *testing.B) {
 	backup := listed.Backups[0]
 	repository := backupstore.Open(backupstore.Target{Location: target}, a.name, "", "").Location
 	inServer := "docker exec -i -u postgres mesh." + node + ".postgres.server "
-	pipe := fmt.Sprintf("restic -r %s -p ../password --cache-dir ../cache dump --no-lock %s /%s | %s pg_restore --no-owner --no-privileges -d baseline",
+	pipe := fmt.Sprintf("restic -r %s -p ../password --cache-dir ../cache dump --no-lock %s /%s | "+
+		"%s pg_restore --no-owner --no-privileges -d baseline",
 		repository, backup.Parts[0].Snapshot, backupstore.StreamName(api.PartDatabase), inServer)
 	const query = "SELECT (extract(epoch FROM statement_timestamp()) * 1e6)::bigint, count(*) FROM orders"
 	var shells, pipes []time.Duration
@@ -70,7 +71,7 @@ func BenchmarkShellAtBackup(b *testing.B) {
 			started := time.Now()
 			out := a.mustRun("sh", "-ec", `mesh database shell "$0" --at "$1" -- -Atc "$2" 2>/dev/null`, a.name, backup.ID, query)
 			var queried, count int64
-			if _, err := fmt.Sscanf(out, "%d|%d", &queried, &count); err != nil || count != rows {
+			if fields, _ := fmt.Sscanf(out, "%d|%d", &queried, &count); fields != 2 || count != rows {
 				b.Fatalf("the query printed %q, want a time and %d", out, rows)
 			}
 			shells = append(shells, time.UnixMicro(queried).Sub(started))
@@ -106,7 +107,8 @@ func (a undoneApp) timeTwentyDeploys() (took []time.Duration) {
 func (a undoneApp) countMeshBackups(since time.Time) int {
 	var listed api.EventListOut
 	a.runMeshJSON(&listed, "events", "--type", "backup.succeeded")
-	return len(slices.DeleteFunc(listed.Events, func(e api.Event) bool { return e.Subject != "module/"+api.MeshBackups || e.At.Before(since) }))
+	return len(slices.DeleteFunc(listed.Events,
+		func(e api.Event) bool { return e.Subject != "module/"+api.MeshBackups || e.At.Before(since) }))
 }
 
 // BenchmarkBackupsFollowDeploys counts the mesh's backups that twenty deploys in a minute cause, and compares those deploys with
@@ -142,7 +144,8 @@ func BenchmarkBackupsFollowDeploys(b *testing.B) {
 			b.Errorf("%.1f minutes of deploys caused %d backups of the mesh, want 1 to %d", minutes, backups, limit)
 		}
 		if median > maxMedianRatio || slowest > maxSlowestRatio {
-			b.Errorf("the median deploy took %.2f times its usual time and the slowest %.2f, want at most %g and %d", median, slowest, maxMedianRatio, maxSlowestRatio)
+			b.Errorf("the median deploy took %.2f times its usual time and the slowest %.2f, want at most %g and %d",
+				median, slowest, maxMedianRatio, maxSlowestRatio)
 		}
 	}
 }

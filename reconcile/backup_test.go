@@ -233,7 +233,8 @@ func TestBackupForATargetHasTheIDAndTimeOfItsRun(t *testing.T) {
 	m := newMesh(t)
 	m.addNode("n1")
 	key := m.enableBackups()
-	writer := backup.New(backup.Config{Key: m.Config.DeclarationKey, Registry: registries.New(registries.Config{Key: m.Config.RegistryKey}).Client})
+	writer := backup.New(backup.Config{Key: m.Config.DeclarationKey,
+		Registry: registries.New(registries.Config{Key: m.Config.RegistryKey}).Client})
 	for _, id := range []string{"first", "second"} {
 		run := api.BackupRun{ID: id, By: "anna", Started: time.Date(2027, 1, 9, 14, 6, 0, 0, time.UTC)}
 		write, err := writer.PrepareFor(t.Context(), m.Host.Context(), run, key.Recipient())

@@ -55,10 +55,11 @@ func (m machine) receiveAlerts(alerts *requestLog) string {
 func (l lostMesh) checkReports(m machine) {
 	m.t.Helper()
 	l.alerts.await(m, "its state is as of")
-	reports := m.shell(`for command in status plan doctor "backup status" "backup ls"; do echo "$ mesh $command"; mesh $command 2>&1 || true; done`)
+	reports := m.shell(`for command in status plan doctor "backup status" "backup ls"
+do echo "$ mesh $command"; mesh $command 2>&1 || true; done`)
 	reports += "\nalerts:\n" + l.alerts.from(m.Address)
 	m.t.Log(reports)
-	for _, text := range []string{"mesh start", "mesh backup restore", "mesh backup adopt", "is not built", "has been stopped", "held back"} {
+	for _, text := range []string{"mesh start", "mesh backup restore", "mesh backup adopt", "is not built", "has been stopped"} {
 		if strings.Contains(reports, text) {
 			m.t.Errorf("the reports contain %q, want nothing left to do for the recovery", text)
 		}

@@ -20,7 +20,8 @@ const onWorkstation = "unset MESH_CONTEXT; cd /srv/saved\n"
 func documentedSetup(server machine, target string) string {
 	block, err := testenv.CodeBlockFrom("../../docs/"+recoveryPage, "mesh setup root@203.0.113.9 --recover "+target)
 	must(server.t, err)
-	toLab := strings.NewReplacer("203.0.113.9", server.Address, "/mnt/backups", "/srv/saved/backups", "https://s3.example.com/backups", joinedBucket)
+	toLab := strings.NewReplacer("203.0.113.9", server.Address, "/mnt/backups",
+		"/srv/saved/backups", "https://s3.example.com/backups", joinedBucket)
 	return onWorkstation + "exec " + toLab.Replace(strings.TrimSpace(block)) + " --release /srv/dist"
 }
 
@@ -90,7 +91,10 @@ func (l lostMesh) recoverFromBucket(server, n2, n3 machine) {
 		out += line + "\n"
 		return false
 	})
-	for _, want := range []string{"joining the mesh as n2", "https://shop.example.test/: 200 OK", "its context production", "CHANGE TO", "wrote backup"} {
+	for _, want := range []string{
+		"joining the mesh as n2", "keeps the changes of edge", "https://shop.example.test/: 200 OK", "its context production", "CHANGE TO",
+		"wrote backup",
+	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the output lacks %q", want)
 		}

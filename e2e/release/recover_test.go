@@ -111,9 +111,11 @@ func TestRecoverLostFirstMachine(t *testing.T) {
 		if after := n3.containerIDs(edge.name)[edge.name]; after != before {
 			t.Errorf("the container of edge = %s, want %s as before", after, before)
 		}
-		if status := m.shell("mesh status edge || true"); strings.Contains(status, "mesh deploy edge") || !strings.Contains(status, "mesh plan n3") {
-			t.Errorf("the status offers the older build of edge, or does not point to the plan:\n%s", status)
+		if status := m.shell("mesh status edge || true"); !strings.Contains(status, "it was changed on n3 after the backup") {
+			t.Errorf("the status does not report the later build of edge:\n%s", status)
 		}
+		t.Log(m.shell("mesh push n3 --yes || true")) // it holds edge back
+		lost.checkPage(n3, edge)
 
 		// The catalogue and the builder refuse to fetch a repository whose credential they cannot decrypt.
 		git := recoveryMachine(t, "git")
@@ -182,10 +184,12 @@ du -sm backups`, s3Target))
 
 	early := recoveryMachine(t, "m8")
 	copyDirectory(t, m.Path("/srv/saved"), early.Path("/srv/saved"))
-	early.mustFail("cd /srv/saved; mesh-genesis restore --dir /srv/mesh --from $PWD/backups --key-file recovery.key", "still runs at "+m.Address)
+	early.mustFail("cd /srv/saved; mesh-genesis restore --dir /srv/mesh --from $PWD/backups --key-file recovery.key",
+		"still runs at "+m.Address)
 	early.shell("[ ! -e /srv/mesh ]")
 
-	t.Log(m.shell(`cd /srv/saved; mesh backup target "$1" --key-file recovery.key --s3-credentials-file s3.env; mesh backup run`, joinedBucket))
+	t.Log(m.shell(`cd /srv/saved; mesh backup target "$1" --key-file recovery.key --s3-credentials-file s3.env; mesh backup run`,
+		joinedBucket))
 	lost.writers = []*steadyWriter{m.writeSteadily(routed), m.writeSteadily(notes)}
 	for _, w := range lost.writers {
 		w.backUp(m)

@@ -111,7 +111,8 @@ WHERE $3 OR k.recipient = excluded.recipient`, in.Recipient, by, in.Replace)
 // listLimit is the number of recent backups to list.
 const listLimit = 20
 
-// targetRow is the ID in mesh.backups of the last backup for a target. It counts only for [checkBackupAge], because the target has its own list.
+// targetRow is the ID in mesh.backups of the last backup for a target. It counts only for [checkBackupAge], because the target has its
+// own list.
 const targetRow = "target"
 
 func (b *Backup) listBackups(ctx context.Context, tx pgx.Tx) (api.Backups, error) {

@@ -264,7 +264,8 @@ func addLastBuildsToIndex(ctx context.Context, q inventory.Queryer, index *modul
 	var name, outcome, reason, noticed string
 	var last catalogue.BuildFacts
 	var targets []string
-	_, err = pgx.ForEachRow(rows, []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason, &targets, &noticed}, func() error {
+	columns := []any{&name, &last.ID, &outcome, &last.Commit, &last.Tree, &last.Recipe, &last.Message, &reason, &targets, &noticed}
+	_, err = pgx.ForEachRow(rows, columns, func() error {
 		build := last
 		build.Failed = (outcome == string(schema.OutcomeFailed) && !lacksBase(reason) && reason != schema.ReasonBuilderOutdated) ||
 			outcome == string(schema.OutcomeRefused)

@@ -148,6 +148,7 @@ func confirmLayouts(ctx context.Context, ext *extension.Context, tx pgx.Tx, node
 
 // abandonLayoutChanges stops the changes in a restored backup, because they may have been withdrawn or replaced since.
 func abandonLayoutChanges(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
-	_, err := tx.Exec(ctx, `UPDATE mesh.mig_changes SET state = 'failed', message = 'the mesh was recovered from a backup' WHERE state <> 'failed'`)
+	_, err := tx.Exec(ctx,
+		`UPDATE mesh.mig_changes SET state = 'failed', message = 'the mesh was recovered from a backup' WHERE state <> 'failed'`)
 	return err
 }

@@ -39,7 +39,8 @@ func (d *Delivery) Adopt(ctx context.Context, tx pgx.Tx, last Pushed, running sc
 	if err := RecordWith(ctx, tx, running, adopted.Assignments, "recovery"); err != nil {
 		return err
 	}
-	return store.Exec(ctx, tx, "mark node "+last.Node+" as needing a push", `UPDATE mesh.node_state SET pushed_hash = '' WHERE node = $1`, last.Node)
+	return store.Exec(ctx, tx, "mark node "+last.Node+" as needing a push",
+		`UPDATE mesh.node_state SET pushed_hash = '' WHERE node = $1`, last.Node)
 }
 
 // KeptVersion is a replica that was added, changed or removed after the backup from which the mesh was recovered. The desired state

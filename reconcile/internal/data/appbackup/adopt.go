@@ -86,8 +86,11 @@ func without[T comparable](all, others []T) []T {
 // adopt ends a module's conflict, or accepts data that a recovery, restore, move or removal has left incomplete.
 func (s *service) adopt(ctx context.Context, c *extension.MethodContext, in api.AdoptIn) (api.AdoptOut, error) {
 	out, err := s.acceptData(ctx, c, in)
-	if err != nil || in.DryRun {
+	if err != nil {
 		return out, err
+	}
+	if in.DryRun {
+		return out, nil
 	}
 	_, err = cancelStopsOfComplete(ctx, c.Context, c.Tx)
 	return out, err

@@ -58,13 +58,14 @@ type service struct{ Config }
 func Extension(config Config) extension.Extension {
 	s := &service{config}
 	return extension.Extension{
-		Name:         "data-backups",
-		Requires:     []string{"inventory", "secrets", "commands", "jobs", "releases", "backup"},
-		Migrations:   extension.Migrations(migrationFiles, "data-backups"),
-		CommandKinds: append([]command.Kind{command.ErasePoint, datagate.Confirm, command.MeasureData, command.ReadDeclaration}, command.BackupKinds...),
-		Gives:        extension.Ports{DataBackups: s},
-		API:          s.apiMethods,
-		Catalog:      extension.Catalog{Actions: []string{api.BackupTargetSet.Action, api.BackupStart.Action, api.BackupRestore.Action}},
+		Name:       "data-backups",
+		Requires:   []string{"inventory", "secrets", "commands", "jobs", "releases", "backup"},
+		Migrations: extension.Migrations(migrationFiles, "data-backups"),
+		CommandKinds: append([]command.Kind{command.ErasePoint, datagate.Confirm, command.MeasureData, command.ReadDeclaration},
+			command.BackupKinds...),
+		Gives:   extension.Ports{DataBackups: s},
+		API:     s.apiMethods,
+		Catalog: extension.Catalog{Actions: []string{api.BackupTargetSet.Action, api.BackupStart.Action, api.BackupRestore.Action}},
 		Reconcilers: []extension.Reconciler{
 			{Name: workAdvance, ShardBy: extension.ShardNone, Run: s.advance},
 			{Name: workRecover, ShardBy: extension.ShardNone, Run: s.advanceRecovery},
@@ -101,7 +102,8 @@ DELETE FROM mesh.backup_runs WHERE id IN (
 // abandonRuns ends the runs that were active when the mesh was backed up, which include that backup itself. It also pauses
 // the schedule until a recovery from a target has restored the modules.
 func abandonRuns(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
-	_, pauseErr := tx.Exec(ctx, `UPDATE mesh.backup_settings SET next_at = NULL WHERE NOT EXISTS (SELECT FROM mesh.recovery WHERE state ? 'manual')`)
+	_, pauseErr := tx.Exec(ctx,
+		`UPDATE mesh.backup_settings SET next_at = NULL WHERE NOT EXISTS (SELECT FROM mesh.recovery WHERE state ? 'manual')`)
 	_, err := tx.Exec(ctx, `
 WITH forgotten AS (DELETE FROM mesh.backup_runs WHERE ended_at IS NULL AND kind = ANY($1))
 UPDATE mesh.backup_runs SET state = $2, message = $3, ended_at = mesh.mesh_now() WHERE ended_at IS NULL AND kind <> ALL($1)`,

@@ -59,7 +59,8 @@ func TestAMinuteOfChangesCausesTwoBackups(t *testing.T) {
 		m.skip(3 * time.Second)
 		m.runDue(workChanges)
 	}
-	runs, err := queryRuns(t.Context(), m.Store, `WHERE module = $1 AND kind = $2 AND requested_by = $3`, api.MeshBackups, api.RunBackup, scheduleCaller)
+	runs, err := queryRuns(t.Context(), m.Store, `WHERE module = $1 AND kind = $2 AND requested_by = $3`,
+		api.MeshBackups, api.RunBackup, scheduleCaller)
 	m.check(err)
 	if len(runs) != 2 {
 		t.Errorf("backups = %d, want 2", len(runs))

@@ -105,7 +105,8 @@ func (p *planner) dataToSave(module string) ([]api.BackupPart, error) {
 }
 
 func noDataError(module string) *api.Error {
-	return &api.Error{Code: api.CodeNotFound, Message: module + " has no deployed volume, data directory or database", Remedy: "mesh backup status"}
+	return &api.Error{Code: api.CodeNotFound,
+		Message: module + " has no deployed volume, data directory or database", Remedy: "mesh backup status"}
 }
 
 // change describes a restore or move to plan.

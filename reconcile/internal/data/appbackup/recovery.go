@@ -25,7 +25,8 @@ var errNoRecovery = &api.Error{
 
 // readProgress returns the last recovery, or an empty one. To change it, the caller first locks the assignments.
 func readProgress(ctx context.Context, q extension.Queryer) (*recovery.Progress, error) {
-	return store.Value[*recovery.Progress](ctx, q, "read the progress of the recovery", `SELECT coalesce((SELECT state FROM mesh.recovery), '{}')`)
+	return store.Value[*recovery.Progress](ctx, q, "read the progress of the recovery",
+		`SELECT coalesce((SELECT state FROM mesh.recovery), '{}')`)
 }
 
 // readRecovery is like readProgress, but returns errNoRecovery unless that is from a target.
@@ -126,8 +127,11 @@ func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from 
 
 func reassessLoss(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
 	state, err := readProgress(ctx, tx)
-	if err != nil || len(state.Modules) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(state.Modules) == 0 {
+		return nil
 	}
 	if err := state.ReassessLoss(ctx, c, tx, module); err != nil {
 		return err
@@ -152,7 +156,8 @@ func (s *service) advanceRecovery(ctx context.Context, work *extension.Run, _ st
 		return "", err
 	}
 	controller := recovery.Controller{
-		Backups: recoveryBackups{s}, Delivery: s.Delivery, Releases: s.Releases, ReaddressBuilder: s.ReaddressBuilder, ReadCommand: readCommandResponse,
+		Backups: recoveryBackups{s}, Delivery: s.Delivery, Releases: s.Releases,
+		ReaddressBuilder: s.ReaddressBuilder, ReadCommand: readCommandResponse,
 	}
 	var again bool
 	err = work.Tx(ctx, func(tx pgx.Tx) error {

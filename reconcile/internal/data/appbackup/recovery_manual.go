@@ -34,15 +34,21 @@ func detectReplacedNode(ctx context.Context, c *extension.Context, tx pgx.Tx, re
 		return nil
 	}
 	last, err := delivery.ReadPushed(ctx, tx, report.Node)
-	if err != nil || !last.Restored {
+	if err != nil {
 		return err
+	}
+	if !last.Restored {
+		return nil
 	}
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return err
 	}
 	state, err := readProgress(ctx, tx)
-	if err != nil || !state.Manual || state.IsReplaced(report.Node) {
+	if err != nil {
 		return err
+	}
+	if !state.Manual || state.IsReplaced(report.Node) {
+		return nil
 	}
 	return markReplaced(ctx, c, tx, state, report.Node)
 }
@@ -50,8 +56,11 @@ func detectReplacedNode(ctx context.Context, c *extension.Context, tx pgx.Tx, re
 // cancelStopsOfComplete follows a restore or adoption, and returns the modules that the next push starts.
 func cancelStopsOfComplete(ctx context.Context, c *extension.Context, tx pgx.Tx) ([]string, error) {
 	seen, err := readProgress(ctx, tx)
-	if err != nil || !seen.Manual || len(seen.Modules) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if !seen.Manual || len(seen.Modules) == 0 {
+		return nil, nil
 	}
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return nil, err
@@ -76,7 +85,8 @@ func convertAwaited(ctx context.Context, c *extension.Context, tx pgx.Tx) error 
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return err
 	}
-	awaited, err := store.Value[map[string][]string](ctx, tx, "read the modules that wait for their data", `SELECT coalesce((`+awaitedSQL+`), '{}')`)
+	awaited, err := store.Value[map[string][]string](ctx, tx,
+		"read the modules that wait for their data", `SELECT coalesce((`+awaitedSQL+`), '{}')`)
 	if err != nil {
 		return err
 	}
@@ -89,8 +99,11 @@ func convertAwaited(ctx context.Context, c *extension.Context, tx pgx.Tx) error 
 		return err
 	}
 	holds, err := moduledata.Holds(ctx, tx)
-	if err != nil || len(holds) > len(data.Removals) { // a restore or move prevents the stops, so the next sweep tries again
+	if err != nil {
 		return err
+	}
+	if len(holds) > len(data.Removals) { // a restore or move prevents the stops, so the next sweep tries again
+		return nil
 	}
 	stored, err := readProgress(ctx, tx)
 	if err != nil {

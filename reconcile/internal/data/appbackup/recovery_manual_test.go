@@ -137,7 +137,8 @@ func TestOnlyServerGetsItsDataBackAfterARecoveryFromAFile(t *testing.T) {
 		"import": func(m *mesh) {
 			do(m, api.BackupTargetRemove, api.None{})
 			m.snapshots["dump"] = []int{}
-			m.wantEnd(do(m, api.BackupImport, api.DatabaseImportIn{Module: "shop", Upload: api.DumpUpload{ID: "dump", Node: "n2"}}), api.RunSucceeded)
+			m.wantEnd(do(m, api.BackupImport, api.DatabaseImportIn{Module: "shop", Upload: api.DumpUpload{ID: "dump", Node: "n2"}}),
+				api.RunSucceeded)
 			m.pushAll()
 			m.wantRunningOn("shop") // its files are still missing
 			do(m, api.BackupAdopt, api.AdoptIn{Module: "shop"})

@@ -40,7 +40,8 @@ func describeOutcomes(steps []api.BackupStep) string {
 	return text.String()
 }
 
-// forgetLostPoints takes the parts on the nodes that a recovery has replaced out of the restore points, and unlists those that have no other.
+// forgetLostPoints takes the parts on the nodes that a recovery has replaced out of the restore points, and unlists those that have no
+// other.
 func forgetLostPoints(ctx context.Context, tx pgx.Tx, state *recovery.Progress) error {
 	points, err := queryPoints(ctx, tx, `(point->>'time')::timestamptz < $1`, state.Started)
 	if err != nil {

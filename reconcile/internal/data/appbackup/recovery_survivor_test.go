@@ -77,7 +77,8 @@ func TestRecoveryReconnectsASurvivorWithALaterDeploy(t *testing.T) {
 			m.wantInSummary(test.note)
 			m.wantVersion("shop", test.version, "n1", "n2")
 			m.wantNotLogged("migrate")
-			if behind := do(m, api.DeliveryPlan, api.PlanIn{Behind: true}).Nodes; slices.ContainsFunc(behind, func(p api.NodePlan) bool { return len(p.Blocked) > 0 }) {
+			behind := do(m, api.DeliveryPlan, api.PlanIn{Behind: true}).Nodes
+			if slices.ContainsFunc(behind, func(p api.NodePlan) bool { return len(p.Blocked) > 0 }) {
 				t.Errorf("plans = %+v, want nothing held back", behind)
 			}
 			before := len(m.writes)
@@ -102,8 +103,10 @@ func TestRecoveryKeepsTheLaterChangesOfASurvivor(t *testing.T) {
 	m.assignAndDeploy(api.AssignIn{Module: "added"}, "n3")
 	do(m, api.AssignmentRemove, api.UnassignIn{Module: "gone", Node: "n3"})
 	m.release(api.ReleaseIn{Module: "gone", Kind: api.ReleaseScale})
-	n2, n3 := m.hosts["n2"], m.hosts["n3"]
-	provider, before := n2.running, n3.running
+	n2 := m.hosts["n2"]
+	n3 := m.hosts["n3"]
+	provider := n2.running
+	before := n3.running
 	wantUnchanged := func(when string) {
 		t.Helper()
 		if changed := append(splice.Changed(before, n3.running), splice.Changed(provider, n2.running)...); len(changed) > 0 {
@@ -191,7 +194,8 @@ func TestRecoveryStartsNoEarlierBuildOnDataThatHasSurvived(t *testing.T) {
 func TestRecoveryOpensNoRouteThatASurvivorProtects(t *testing.T) {
 	m := newEmptyMesh(t)
 	m.record(application(schema.IngressModule, "1", func(m *schema.Manifest) {
-		m.Requires, m.Secrets = nil, nil
+		m.Requires = nil
+		m.Secrets = nil
 		m.Provides = []schema.Provision{{Name: schema.IngressProvision}}
 		m.Resources = []schema.Resource{{ID: "server", Type: schema.TypeService, Exec: "/mesh-ingress"}}
 	}))

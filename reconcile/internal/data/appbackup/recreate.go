@@ -60,7 +60,8 @@ func (p *planner) planRecreation(ctx context.Context, r *run, in request) ([]ste
 		return nil, err
 	}
 	s := &steps[slices.IndexFunc(steps, func(s step) bool { return s.Action == actionRelocate })]
-	s.Recreate, s.Undo = &recreation{Backup: in.Source.ID, Time: in.Source.Time, By: r.By, Origins: origins}, nil
+	s.Recreate = &recreation{Backup: in.Source.ID, Time: in.Source.Time, By: r.By, Origins: origins}
+	s.Undo = nil
 	s.Version = describeBuild(in.version.Manifest, in.version.Manifests[in.version.Manifest])
 	if slices.ContainsFunc(in.Source.Parts, survey.IsFile) {
 		s.Missing = append(s.Missing, api.OnlyFiles)

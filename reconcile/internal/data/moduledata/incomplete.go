@@ -43,8 +43,9 @@ func (all Incomplete) WithSharers(shares map[string]map[string]string) map[strin
 // Refusal returns the error for a request that needs all of a module's data.
 func (all Incomplete) Refusal(module string) *api.Error {
 	return &api.Error{
-		Code: api.CodeBlocked, Message: fmt.Sprintf("a recovery, restore or move has left the %s of %s incomplete", strings.Join(all[module], " and "), module),
-		Remedy: "run " + RestoreCommand(module, all[module]) + ", or accept the data as it is with mesh backup adopt " + module,
+		Code:    api.CodeBlocked,
+		Message: fmt.Sprintf("a recovery, restore or move has left the %s of %s incomplete", strings.Join(all[module], " and "), module),
+		Remedy:  "run " + RestoreCommand(module, all[module]) + ", or accept the data as it is with mesh backup adopt " + module,
 	}
 }
 

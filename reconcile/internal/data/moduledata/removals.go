@@ -39,12 +39,14 @@ func LeaveUnfinished(ctx context.Context, tx pgx.Tx, run string) error {
 
 // RecordRemoval records that a module has been removed with its data, so that its name is free for another.
 func RecordRemoval(ctx context.Context, tx pgx.Tx, module string) error {
-	return store.Exec(ctx, tx, "record the removal of "+module, `INSERT INTO mesh.removed_data (module) VALUES ($1) ON CONFLICT DO NOTHING`, module)
+	return store.Exec(ctx, tx, "record the removal of "+module,
+		`INSERT INTO mesh.removed_data (module) VALUES ($1) ON CONFLICT DO NOTHING`, module)
 }
 
 // ForgetRemovalsSince undoes [RecordRemoval], for a module that returns as it was at a time.
 func ForgetRemovalsSince(ctx context.Context, tx pgx.Tx, module string, since time.Time) error {
-	return store.Exec(ctx, tx, "forget the removal of "+module, `DELETE FROM mesh.removed_data WHERE module = $1 AND removed_at >= $2`, module, since)
+	return store.Exec(ctx, tx, "forget the removal of "+module,
+		`DELETE FROM mesh.removed_data WHERE module = $1 AND removed_at >= $2`, module, since)
 }
 
 // RemovalTimes returns the times of [RecordRemoval], newest first.

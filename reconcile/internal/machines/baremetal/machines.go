@@ -134,7 +134,8 @@ func cancelAfterRestore(ctx context.Context, c *extension.Context, tx pgx.Tx, _ 
 	}
 	for _, m := range all {
 		if m.busy() && !m.Operation.installed() {
-			if err := s.fail(ctx, m, "cancelled, because the mesh was recovered from a backup; the operation may have run since that was taken"); err != nil {
+			const cause = "cancelled, because the mesh was recovered from a backup; the operation may have run since that was taken"
+			if err := s.fail(ctx, m, cause); err != nil {
 				return err
 			}
 		}

@@ -172,7 +172,8 @@ func (f ruleFinder) findLost(old ServedRoute) (rules []rule) {
 	for _, id := range ParseIDs(old.PasswordID).List() {
 		entry := Entry{Target: old.Module, ID: id}
 		if f.set.isDeployed(old.Module, entry) && !slices.ContainsFunc(f.set.Entries, func(e Entry) bool { return e.ID == id }) {
-			rules = append(rules, rule{Entry: entry, path: old.Prefix(), openCommand: "deploy that first, and then run mesh route unprotect " + old.Module})
+			rules = append(rules,
+				rule{Entry: entry, path: old.Prefix(), openCommand: "deploy that first, and then run mesh route unprotect " + old.Module})
 		}
 	}
 	return rules

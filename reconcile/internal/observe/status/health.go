@@ -39,7 +39,8 @@ func (d deployment) keepsNewerVersion() bool {
 
 // assess sets the fields of summary that interpret the others. nodes are those that have the module.
 func assess(
-	summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delivery.ObservedNode, schedules []jobs.Schedule, removal moduledata.Hold, lacksData bool,
+	summary *api.ModuleSummary, source api.ModuleStatus, nodes []*delivery.ObservedNode,
+	schedules []jobs.Schedule, removal moduledata.Hold, lacksData bool,
 ) {
 	a := assessment{ModuleSummary: summary, source: source, schedules: schedules, removal: removal, lacksData: lacksData}
 	lost := map[string]bool{}

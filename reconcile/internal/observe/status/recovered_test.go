@@ -38,10 +38,13 @@ func TestRecoveredBuildIsNotBehindAnEarlierSource(t *testing.T) {
 func TestKeptVersionIsNotOfferedTheBuildOfTheBackup(t *testing.T) {
 	t.Parallel()
 	m := reconciletest.Seeded(t, 4, 1)
-	module, node := reconciletest.SeededModule(0), reconciletest.SeededNode(0)
+	module := reconciletest.SeededModule(0)
+	node := reconciletest.SeededNode(0)
 	later := "sha256:" + strings.Repeat("a", 64)
-	execSQL(m, `UPDATE mesh.declarations SET body = jsonb_set(body, ARRAY['modules', $1], to_jsonb($3::text)) WHERE node = $2`, module, node, later)
-	execSQL(m, `UPDATE mesh.reports SET body = jsonb_set(body, ARRAY['inventory', 'releases', $1], to_jsonb($3::text)) WHERE node = $2`, module, node, later)
+	execSQL(m, `UPDATE mesh.declarations SET body = jsonb_set(body, ARRAY['modules', $1], to_jsonb($3::text)) WHERE node = $2`,
+		module, node, later)
+	execSQL(m, `UPDATE mesh.reports SET body = jsonb_set(body, ARRAY['inventory', 'releases', $1], to_jsonb($3::text)) WHERE node = $2`,
+		module, node, later)
 	execSQL(m, `UPDATE mesh.node_state SET pushed = pushed, hash = 'another' WHERE node = $1`, node)
 	execSQL(m, `INSERT INTO mesh.kept_versions SELECT module, $2, $3, digest FROM mesh.manifests WHERE module = $1`, module, node, later)
 

@@ -305,7 +305,8 @@ func backupListCommand(a *cli.App) *cobra.Command {
 					rows = append(rows, []string{b.ID, b.Written.UTC().Format(time.RFC3339), b.By, cli.FormatBytes(b.Bytes)})
 				}
 				cli.PrintTable(a.Stdout, "no backup files", []string{"BACKUP", "WRITTEN", "BY", "SIZE"}, rows)
-				fmt.Fprintln(a.Stderr, "this lists only the files of mesh backup -o; for the backups at the target, run mesh backup ls MODULE or mesh backup ls _mesh")
+				fmt.Fprintln(a.Stderr,
+					"this lists only the files of mesh backup -o; for the backups at the target, run mesh backup ls MODULE or mesh backup ls _mesh")
 			})
 		},
 	}

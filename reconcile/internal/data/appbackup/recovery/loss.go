@@ -167,7 +167,9 @@ func dataKinds(parts []api.BackupPart) (kinds []string) {
 }
 
 // StopWithoutData marks some kinds of a module's data as incomplete, and stops the modules that use them.
-func (r *Progress) StopWithoutData(ctx context.Context, c *extension.Context, tx pgx.Tx, data *survey.Survey, module string, kinds []string) error {
+func (r *Progress) StopWithoutData(
+	ctx context.Context, c *extension.Context, tx pgx.Tx, data *survey.Survey, module string, kinds []string,
+) error {
 	if r.Manual && isPartOfMesh(data, module) {
 		return nil
 	}

@@ -32,8 +32,11 @@ type laterVersion struct {
 // they have lost data.
 func (r recoverer) reconnectChanged(ctx context.Context, tx pgx.Tx, node *recoveredNode, backedUp delivery.Pushed) error {
 	running, err := r.fetchDeclaration(ctx, tx, backedUp.Node, node)
-	if err != nil || running == nil {
+	if err != nil {
 		return err
+	}
+	if running == nil {
+		return nil
 	}
 	if err := r.Delivery.Adopt(ctx, tx, backedUp, *running); err != nil {
 		return err
@@ -158,7 +161,8 @@ func (r recoverer) chooseAfterLaterVersion(ctx context.Context, tx pgx.Tx, m *re
 	case m.Later.MayHaveMigrated:
 		in.WithVersion = in.WithVersion || hasLaterBuild
 	case !hasLaterBuild || !in.WithVersion:
-		m.Notes = append(m.Notes, "it runs the version from before its last deploy to "+m.Later.Node+", which the backups lack; deploy that again")
+		m.Notes = append(m.Notes,
+			"it runs the version from before its last deploy to "+m.Later.Node+", which the backups lack; deploy that again")
 	}
 	return nil
 }
