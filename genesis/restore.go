@@ -31,6 +31,8 @@ type Restorer struct {
 	From     string
 	BackupID string   // selects one of the mesh's backups at From; the default is the newest
 	Lost     []string // the nodes that were lost besides the first
+	// Rehearse recovers an isolated copy from From, beside a mesh that still runs.
+	Rehearse bool
 	// NewKeys, if set, replaces the backup's keys after the restore.
 	NewKeys *NewKeysOptions
 }
@@ -38,6 +40,9 @@ type Restorer struct {
 // Restore verifies the whole backup before it changes anything, then runs the restore phases. It is safe to
 // run again with the same file after a failure or interruption.
 func (r *Restorer) Restore(ctx context.Context) error {
+	if r.Rehearse && r.NewKeys != nil {
+		return errors.New("a rehearsal cannot replace the keys of the target: omit --new-keys")
+	}
 	err := r.restore(ctx)
 	if r.NewKeys == nil {
 		return err
@@ -56,7 +61,9 @@ func (r *Restorer) Restore(ctx context.Context) error {
 
 func (r *Restorer) restore(ctx context.Context) error {
 	return r.run(func(s *installSteps) error {
-		options := restore.Options{File: r.File, Key: r.Key, OtherKeys: r.OtherKeys, Plugins: r.Plugins, From: r.From, BackupID: r.BackupID, Lost: r.Lost}
+		options := restore.Options{
+			File: r.File, Key: r.Key, OtherKeys: r.OtherKeys, Plugins: r.Plugins, From: r.From, BackupID: r.BackupID, Lost: r.Lost, Rehearse: r.Rehearse,
+		}
 		return restore.Run(ctx, &s.Installation, s.restoreSteps(), options)
 	})
 }
@@ -77,6 +84,7 @@ func (r *Restorer) RunStage(ctx context.Context, request io.Reader, response io.
 	}
 	options := restore.Options{
 		Key: key, Plugins: r.Plugins, From: stage.Target.Location, BackupID: stage.Backup, Lost: r.Lost, Workstation: stage, Response: response,
+		Rehearse: r.Rehearse,
 	}
 	return r.run(func(s *installSteps) error { return restore.Run(ctx, &s.Installation, s.restoreSteps(), options) })
 }

@@ -44,6 +44,8 @@ type ResumeInput struct {
 	Built []schema.Result
 	// Recovers also prepares the recovery of the modules from the backup target.
 	Recovers bool
+	// Rehearsal makes the mesh a copy that runs beside the original.
+	Rehearsal bool
 }
 
 // Resume puts a restored database into service. It starts a new epoch and updates the control-plane node's
@@ -77,6 +79,11 @@ func (in ResumeInput) activateRestoredMesh(ctx context.Context, c *extension.Con
 	}
 	if err := in.reinstateNode(ctx, tx); err != nil {
 		return AdoptOutput{}, err
+	}
+	if in.Rehearsal {
+		if err := inventory.KeepOnlyNode(ctx, tx, in.Backup.Node); err != nil {
+			return AdoptOutput{}, err
+		}
 	}
 	if err := in.selectControlPlaneVersions(ctx, tx); err != nil {
 		return AdoptOutput{}, err
@@ -174,6 +181,7 @@ func (in ResumeInput) recordRestoreAndRunHooks(ctx context.Context, tx pgx.Tx) e
 	}
 	return host.RecordRestore(ctx, tx, extension.Restore{
 		Epoch: in.Epoch, Backup: in.Backup.ID, BackupTime: in.Backup.Made, Node: in.Backup.Node, Manifests: in.restoredDigests(),
+		Rehearsal: in.Rehearsal,
 	})
 }
 

@@ -16,7 +16,7 @@ func (o *options) firewallCommand() *cobra.Command {
 		Use:   "firewall",
 		Short: "Restore the rules that close this node's internal ports",
 		Long: "Restore the rules that close this node's internal ports. With systemd, the host installs a unit for this.\n" +
-			"Otherwise run it at every boot, before the container engine starts.",
+			"Otherwise run it at every boot, before the container engine starts. It also isolates a rehearsal.",
 		Example: "  mesh-host firewall\n  mesh-host firewall --root /srv/mesh/node --open",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -28,6 +28,9 @@ func (o *options) firewallCommand() *cobra.Command {
 				if err == nil {
 					fmt.Fprintln(cmd.OutOrStdout(), "only your own firewall applies to the internal ports, until a controller sends its rules again")
 				}
+				return err
+			}
+			if err := netfilter.Isolation(o.layout().State).Enforce(); err != nil {
 				return err
 			}
 			guard, err := netfilter.RestoreGuard(cmd.Context(), o.layout().State)

@@ -98,6 +98,8 @@ type BackupStatus struct {
 	LocalTo string `json:"localTo,omitempty"`
 	// ReplacedBy is set if another mesh has taken the target. The schedule then writes restore points instead of backups.
 	ReplacedBy *BackupWriter `json:"replacedBy,omitempty"`
+	// Rehearsal is set if the mesh only reads the target, which is production's. The schedule then writes restore points too.
+	Rehearsal bool `json:"rehearsal,omitempty"`
 	// Running lists the unfinished runs of every kind, including imports without a target.
 	Running []BackupRun `json:"running,omitempty"`
 }

@@ -22,6 +22,8 @@ type Status struct {
 	PinnedCommits map[string]Commit `json:"pinnedCommits,omitempty"`
 	// Limited is set if the caller's role covers only part of the mesh. The lists omit the rest, and all builders.
 	Limited bool `json:"limited,omitempty"`
+	// Rehearsal is set if the mesh is an isolated copy that was recovered with --rehearse.
+	Rehearsal bool `json:"rehearsal,omitempty"`
 }
 
 // SelfCheck is the report that `mesh doctor` prints.

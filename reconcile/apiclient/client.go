@@ -40,6 +40,8 @@ type ContextFile struct {
 	// SSH is a destination for ssh. If no address responds, the CLI connects to ControllerPort on that machine's loopback interface.
 	SSH            string `json:"ssh,omitempty"`
 	ControllerPort int    `json:"controllerPort,omitempty"`
+	// Rehearsal is set if the mesh is a rehearsal of the one whose fingerprint it has.
+	Rehearsal bool `json:"rehearsal,omitempty"`
 }
 
 // ReadContext reads a context file. It fails if other users can access the file.

@@ -154,7 +154,7 @@ func (b *Backup) streamBackup(ctx context.Context, c *extension.Context, w io.Wr
 	}
 	summary := archive.Summary{
 		Format: archive.Format, ID: id, Mesh: b.config.Mesh, Version: b.config.Version, Made: now.UTC().Truncate(time.Second),
-		Node: installation.Node, Address: installation.Address, Epoch: b.config.Epoch,
+		Node: installation.Node, Address: installation.Address, Epoch: b.config.Epoch, KnowsRehearsals: true,
 	}
 	err = c.Store.ReadTx(ctx, func(tx pgx.Tx) error {
 		if err := database.AllowSlowReader(ctx, tx); err != nil {

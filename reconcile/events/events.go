@@ -54,6 +54,10 @@ func New(config Config) extension.Extension {
 	every := func(name string, period time.Duration, run func(context.Context, *extension.Run, string) (string, error)) extension.Reconciler {
 		return extension.Reconciler{Name: name, ShardBy: extension.ShardNone, Run: run, Periodic: []extension.Periodic{{Key: periodicKey, Every: period}}}
 	}
+	sending := func(r extension.Reconciler) extension.Reconciler {
+		r.SkipInRehearsal = true
+		return r
+	}
 	out := extension.Extension{
 		Name:       "events",
 		Requires:   []string{"secrets"},
@@ -70,8 +74,8 @@ func New(config Config) extension.Extension {
 			}
 		},
 		Reconcilers: []extension.Reconciler{
-			every(workFanOut, time.Second, fanOutEvents), every(workDeliver, 2*time.Second, e.deliverEvents),
-			every(workChecks, checkInterval, publishCheckChanges), every(workHeartbeat, heartbeatInterval, sendHeartbeats),
+			sending(every(workFanOut, time.Second, fanOutEvents)), sending(every(workDeliver, 2*time.Second, e.deliverEvents)),
+			every(workChecks, checkInterval, publishCheckChanges), sending(every(workHeartbeat, heartbeatInterval, sendHeartbeats)),
 		},
 		Catalog:   extension.Catalog{Actions: []string{api.EventList.Action, api.WebhookAdd.Action}},
 		SelfCheck: checkWebhooks,

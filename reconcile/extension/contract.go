@@ -155,6 +155,8 @@ type Reconciler struct {
 	Run      func(ctx context.Context, run *Run, key string) (string, error)
 	Periodic []Periodic
 	Role     string // which controller processes run it: RoleControllers (default) or RoleScheduler
+	// SkipInRehearsal drops its work if the mesh is a rehearsal; see [Restore.Rehearsal].
+	SkipInRehearsal bool
 }
 
 // Periodic schedules repeated runs of a reconciler for one work queue key. The schedule begins when the

@@ -94,6 +94,7 @@ type Host struct {
 	started         []Extension
 	stop            context.CancelFunc
 	workers         sync.WaitGroup
+	rehearsal       atomic.Bool // see [Host.IsRehearsal]
 }
 
 // route is a registered method with its path and owning extension.
@@ -219,6 +220,9 @@ func (h *Host) adaptReconciler(e Extension, r Reconciler) work.Reconciler {
 	return work.Reconciler{
 		Name: r.Name, ShardBy: cmp.Or(r.ShardBy, ShardNone), Role: r.Role, Periodic: periodic,
 		Run: func(ctx context.Context, run *work.Run, key string) (string, error) {
+			if r.SkipInRehearsal && h.IsRehearsal() {
+				return Done, nil
+			}
 			c := *h.contexts[e.Name]
 			c.Transact = c.forbidAPICallsInTransactions(run.Tx)
 			c.Log = c.Log.With("reconciler", r.Name, "key", key)
@@ -266,6 +270,11 @@ func (h *Host) Initialize(ctx context.Context) error {
 	if err := h.transact(ctx, func(tx pgx.Tx) error { return h.runRestoreHooks(ctx, tx) }); err != nil {
 		return err
 	}
+	rehearsal, err := IsRehearsal(ctx, h.config.Store)
+	if err != nil {
+		return err
+	}
+	h.rehearsal.Store(rehearsal)
 	for _, e := range h.extensions {
 		if err := h.startExtension(ctx, e); err != nil {
 			return errors.Join(fmt.Errorf("start extension %s: %w", e.Name, err), h.stopExtensions(context.WithoutCancel(ctx)))

@@ -17,6 +17,8 @@ type Restore struct {
 	BackupTime time.Time `json:"backupTime"` // changes made after this time were lost
 	Node       string    `json:"node"`       // the control-plane node, which is now on a new machine
 	Manifests  []string  `json:"manifests"`  // digests of the module manifests whose artifacts were in the backup
+	// Rehearsal means that the original mesh still runs. The restored one must affect nothing outside its machine.
+	Rehearsal bool `json:"rehearsal,omitzero"`
 }
 
 // RecordRestore records in tx that a backup was restored, and runs the AfterRestore hook of each registered

@@ -47,7 +47,7 @@ const sinkTimeout = 30 * time.Second
 func Feeder[Item any, Sink ~func(context.Context, []Item) error](
 	name string, periodic Periodic, sinks map[string]Sink, read func(context.Context, pgx.Tx, Cursor, int) ([]Item, error), cursorOf func(Item) Cursor,
 ) Reconciler {
-	return Reconciler{Name: name, ShardBy: ShardNone, Periodic: []Periodic{periodic}, Run: func(ctx context.Context, run *Run, key string) (string, error) {
+	feed := func(ctx context.Context, run *Run, key string) (string, error) {
 		if key == periodic.Key {
 			return Done, run.Tx(ctx, func(tx pgx.Tx) error { return run.Work.EnqueueMany(ctx, tx, name, slices.Sorted(maps.Keys(sinks))) })
 		}
@@ -76,5 +76,6 @@ func Feeder[Item any, Sink ~func(context.Context, []Item) error](
 			outcome = SyncAgain
 		}
 		return outcome, run.Tx(ctx, func(tx pgx.Tx) error { return SaveCursor(ctx, tx, key, cursorOf(items[len(items)-1])) })
-	}}
+	}
+	return Reconciler{Name: name, ShardBy: ShardNone, Periodic: []Periodic{periodic}, Run: feed, SkipInRehearsal: true}
 }

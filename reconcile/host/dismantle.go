@@ -44,7 +44,7 @@ func (dm *dismantler) removeWorkloads(ctx context.Context, deleteVolumes bool) e
 		problems = append(problems, dm.removeAllContainers(ctx, deleteVolumes))
 	}
 	if errors.Join(problems...) == nil { // otherwise a server may still be running
-		problems = append(problems, dm.ports.removeGuard(ctx))
+		problems = append(problems, dm.ports.removeGuard(ctx), dm.layout.liftIsolation())
 	}
 	problems = append(problems, dm.firewall.firewallChain().Remove(ctx), dm.layout.nodesChain().Remove(ctx))
 	problems = append(problems, lostaddress.Release(dm.cfg.Address))

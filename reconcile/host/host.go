@@ -141,6 +141,9 @@ func (h *Host) Accept(name string, data []byte) error { return h.acceptor.accept
 // Run receives declarations and commands from the broker, and reconciles the machine whenever something
 // changes, until ctx is done. Containers and services keep running after it returns.
 func (h *Host) Run(ctx context.Context) error {
+	if err := h.ports.layout.enforceIsolation(); err != nil {
+		return err
+	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)

@@ -138,7 +138,7 @@ func (l Layout) nodesChain() netfilter.Chain { return netfilter.ChainOf(l.State 
 // OpenInternalPorts removes a host's rules for its internal ports, until a controller sends them again. The host may be running.
 func OpenInternalPorts(ctx context.Context, l Layout) error {
 	return errors.Join(os.RemoveAll(l.statePath(policyFile)), os.RemoveAll(l.statePath(firewall.StartClosedFile)),
-		netfilter.RemoveGuard(ctx, l.State), bootguard.Remove(l.Root), l.nodesChain().Remove(ctx))
+		netfilter.RemoveGuard(ctx, l.State), l.removeUnusedBootGuard(), l.nodesChain().Remove(ctx))
 }
 
 // loadPortGuard restores the stored rules, in case nothing has done so during the boot.
@@ -186,6 +186,9 @@ func (pg *portGuard) guardPorts(ctx context.Context, verify bool) {
 	}
 	pg.mu.Lock()
 	defer pg.mu.Unlock()
+	if err := pg.layout.enforceIsolation(); err != nil {
+		pg.log.Error("failed to renew the isolation of the rehearsal", "error", err)
+	}
 	// The kernel interrupts a listing when a container starts.
 	interfaces, err := netfilter.ReadInterfaces()
 	for tries := 0; err != nil && tries < 5 && backoff.Sleep(ctx, 20*time.Millisecond); tries++ {
@@ -293,7 +296,7 @@ func (pg *portGuard) enforceGuard(ctx context.Context, guard firewall.Guard, ver
 
 func (pg *portGuard) removeGuard(ctx context.Context) error {
 	pg.saved = nil
-	return errors.Join(netfilter.RemoveGuard(ctx, pg.layout.State), bootguard.Remove(pg.layout.Root))
+	return errors.Join(netfilter.RemoveGuard(ctx, pg.layout.State), pg.layout.removeUnusedBootGuard())
 }
 
 func (pg *portGuard) savePolicy() error {

@@ -123,6 +123,9 @@ func (i *Inventory) apiMethods() []extension.Method {
 	return []extension.Method{
 		extension.Handle(api.NodeAdd, extension.Options{Resources: extension.On("node", func(in api.NodeAddIn) string { return in.Name })},
 			func(ctx context.Context, c *mc, in api.NodeAddIn) (api.Node, error) {
+				if err := checkAdmitsNodes(ctx, c.Tx); err != nil {
+					return api.Node{}, err
+				}
 				return i.addNode(ctx, c.Context, c.Tx, in)
 			}),
 		extension.Handle(api.NodeForget, nodeScoped, func(ctx context.Context, c *mc, in api.NodeRef) (api.None, error) {
@@ -137,9 +140,15 @@ func (i *Inventory) apiMethods() []extension.Method {
 		extension.Handle(api.NodeInvite, extension.Options{
 			Secret: true, Resources: extension.On("node", func(in api.NodeInviteIn) string { return in.Node }),
 		}, func(ctx context.Context, c *mc, in api.NodeInviteIn) (api.NodeInviteOut, error) {
+			if err := checkAdmitsNodes(ctx, c.Tx); err != nil {
+				return api.NodeInviteOut{}, err
+			}
 			return i.inviteNode(ctx, c.Tx, c.Caller.Name, in)
 		}),
 		extension.Handle(api.NodeJoin, extension.Options{Open: true}, func(ctx context.Context, c *mc, in api.NodeJoinIn) (api.NodeJoinOut, error) {
+			if err := checkAdmitsNodes(ctx, c.Tx); err != nil {
+				return api.NodeJoinOut{}, err
+			}
 			return i.joinNode(ctx, c.Context, c.Tx, in)
 		}),
 		extension.Handle(api.NodeLabel, extension.Options{Resources: extension.On("node", func(in api.NodeLabelIn) string { return in.Node })},

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -33,6 +34,7 @@ type follower struct {
 	began  time.Time // a node that has reported since then has reconnected
 	// expected lists the nodes that will report without the operator's help, and have not yet.
 	expected []string
+	timeout  time.Duration // replaces deferredTimeout, if it is set
 }
 
 // follow returns the recovery once it has ended, or only waits for the operator.
@@ -52,7 +54,7 @@ func (f *follower) follow(ctx context.Context, run api.BackupRun) (_ api.BackupR
 		}
 		idle := time.Since(lastWork)
 		settled := len(f.expected) == 0 && (idle > settleTime || !hasStep(run, api.StepDeferred))
-		if idle > deferredTimeout || (settled && run.State != api.RunRunning) {
+		if idle > cmp.Or(f.timeout, deferredTimeout) || (settled && run.State != api.RunRunning) {
 			return run, nil
 		}
 		for _, s := range run.Steps {

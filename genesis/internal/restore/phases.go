@@ -137,6 +137,11 @@ func (r *restorer) spoolBlobToTempFile(content io.Reader) (func() (io.ReadCloser
 // records a new epoch, so that hosts reject the old controller. It then has the local mesh-host apply the
 // first declaration of that epoch.
 func (r *restorer) resumeControlPlane(ctx context.Context) (string, error) {
+	if r.state.Rehearsal { // the servers that have run so far connect to nothing, and the earlier phases may download
+		if err := r.isolation().Require(); err != nil {
+			return "", err
+		}
+	}
 	if !r.Layout().HandedOver() {
 		input, err := r.collectRestoredControllerInput(ctx)
 		if err != nil {
@@ -155,6 +160,7 @@ func (r *restorer) resumeControlPlane(ctx context.Context) (string, error) {
 
 func (r *restorer) collectRestoredControllerInput(ctx context.Context) (reconcile.ResumeInput, error) {
 	input := reconcile.ResumeInput{Backup: r.backup, Epoch: r.state.Epoch, Address: r.Address, Built: r.built, Recovers: r.state.Recovers}
+	input.Rehearsal = r.state.Rehearsal
 	var err error
 	if input.Config, err = r.ControllerConfig(); err != nil {
 		return input, err

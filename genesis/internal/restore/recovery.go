@@ -36,6 +36,9 @@ func (r *restorer) recoverFromTarget(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := r.isolation().Enforce(); err != nil { // of an earlier run; it also lets this process reach the target
+		return err
+	}
 	stage := r.options.Workstation.Stage
 	switch {
 	case stage == recovery.StagePlan:
@@ -68,6 +71,9 @@ func (r *restorer) recoverFromTarget(ctx context.Context) error {
 // loadRunningMesh reports whether an earlier run has started the control plane from this backup, and then loads its installation.
 func (r *restorer) loadRunningMesh(ctx context.Context) (bool, error) {
 	if err := files.ReadJSON(r.Layout().RestoreStateFile(), &r.state); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false, err
+	}
+	if err := r.state.checkSameMode(r.Dir, r.options.Rehearse); err != nil {
 		return false, err
 	}
 	if !r.state.Recovers || cmp.Or(r.options.BackupID, r.state.AtTarget) != r.state.AtTarget {
@@ -187,6 +193,11 @@ func (r *restorer) connect(ctx context.Context) (*apiclient.Client, error) {
 // startModuleRecovery starts the controller's recovery, or repeats its failed steps.
 func (r *restorer) startModuleRecovery(ctx context.Context, client *apiclient.Client) error {
 	fmt.Fprintf(r.Out, "\nmesh %s is running at %s; recovering its modules\n", r.Mesh, r.ControllerURL())
+	if r.state.Rehearsal {
+		if err := confirmRehearsal(ctx, client); err != nil {
+			return err
+		}
+	}
 	if err := r.useTarget(ctx, client); err != nil {
 		return fmt.Errorf("make %s the backup target: %w", r.options.From, err)
 	}
@@ -212,6 +223,9 @@ func (r *restorer) finishModuleRecovery(ctx context.Context, client *apiclient.C
 		return err
 	}
 	progress := follower{client: client, out: r.Out, key: r.target.key, node: r.Node, began: r.state.Began, expected: silent.expected}
+	if r.state.Rehearsal { // no node can reconnect
+		progress.timeout = settleTime
+	}
 	if run, err = progress.follow(ctx, run); err != nil {
 		return fmt.Errorf("%w; the controller continues, and the same command shows its progress", err)
 	}
@@ -266,6 +280,7 @@ func (r *restorer) withoutGitHost(run func(context.Context) (string, error)) fun
 func (r *restorer) newRestoreState() restoreState {
 	state := restoreState{
 		Backup: r.backup.ID, Epoch: reconcile.NextEpoch(r.backup, time.Now()), BackupTime: r.backupTime(), Began: time.Now(), OldAddress: r.backup.Address,
+		Rehearsal: r.options.Rehearse,
 	}
 	if r.target != nil {
 		state.AtTarget = r.target.backups[0].ID

@@ -82,6 +82,10 @@ func (r *restorer) printOutcome(ctx context.Context, run api.BackupRun) error {
 	if run.State != api.RunSucceeded {
 		return fmt.Errorf("%s; deferred steps continue by themselves, and the same command repeats the failed ones", run.Message)
 	}
+	if r.state.Rehearsal {
+		r.printRehearsalOutcome()
+		return nil
+	}
 	fmt.Fprintf(r.Out, "the lost modules are recovered, and backups go to %s again\n", r.options.From)
 	if r.options.Workstation.Stage != "" {
 		return nil
@@ -92,6 +96,16 @@ func (r *restorer) printOutcome(ctx context.Context, run api.BackupRun) error {
 	}
 	fmt.Fprintf(r.Out, "      export MESH_CONTEXT=%s\n", r.Layout().OperatorFile())
 	return nil
+}
+
+func (r *restorer) printRehearsalOutcome() {
+	fmt.Fprintf(r.Out, "the rehearsal runs without an outbound network, and only reads %s\n", r.options.From)
+	if r.options.Workstation.Stage != "" {
+		return
+	}
+	fmt.Fprintln(r.Out, "\nnext: delete the recovery key, and any file with the target's credentials, from this machine")
+	fmt.Fprintf(r.Out, "      export MESH_CONTEXT=%s\n", r.Layout().OperatorFile())
+	fmt.Fprintf(r.Out, "      when you have checked the modules: mesh-genesis uninstall --dir %s\n", r.Dir)
 }
 
 // printOperators warns that the restore has undone the revocations since the backup.

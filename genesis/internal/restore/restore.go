@@ -40,6 +40,7 @@ type Options struct {
 	From      string
 	BackupID  string
 	Lost      []string
+	Rehearse  bool
 
 	Workstation recovery.Request // has no stage unless mesh setup runs the installer
 	Response    io.Writer        // receives the plan that mesh setup requests
@@ -89,8 +90,9 @@ type restoreState struct {
 	BackupTime time.Time `json:"backupTime,omitzero"`
 	Began      time.Time `json:"began,omitzero"`
 	OldAddress string    `json:"oldAddress,omitempty"`
-	AtTarget   string    `json:"atTarget,omitempty"` // the backup's ID at the target
-	Recovers   bool      `json:"recovers,omitempty"` // the target has what a recovery of the modules needs
+	AtTarget   string    `json:"atTarget,omitempty"`  // the backup's ID at the target
+	Recovers   bool      `json:"recovers,omitempty"`  // the target has what a recovery of the modules needs
+	Rehearsal  bool      `json:"rehearsal,omitempty"` // mesh setup reads this too
 }
 
 // Run verifies the whole backup before it changes anything, then restores it into in.Dir. It is safe to run again with the same
@@ -103,10 +105,12 @@ func Run(ctx context.Context, in *installation.Installation, steps Steps, option
 	switch {
 	case (r.options.File == "") == (r.options.From == ""):
 		return errors.New("restore: pass either --from TARGET or --file BACKUP")
+	case r.options.Rehearse && len(r.options.Lost) > 0:
+		return errors.New("restore: a rehearsal has no other node, so omit --lost")
 	case r.options.From != "":
 		return r.recoverFromTarget(ctx)
-	case r.options.BackupID != "" || len(r.options.Lost) > 0:
-		return errors.New("restore: --backup and --lost require --from")
+	case r.options.BackupID != "" || len(r.options.Lost) > 0 || r.options.Rehearse:
+		return errors.New("restore: --backup, --lost and --rehearse require --from")
 	}
 	if err := r.checkBackupAndMachine(ctx); err != nil {
 		return err
@@ -125,7 +129,7 @@ func (r *restorer) checkBackupAndMachine(ctx context.Context) error {
 		return err
 	}
 	fmt.Fprintf(r.Out, "      backup      %7.1fs  verified: mesh %s as of %s\n", time.Since(started).Seconds(), r.backup.Mesh, r.describeBackup())
-	if !r.Layout().HandedOver() {
+	if !r.Layout().HandedOver() && !r.options.Rehearse {
 		if err := checkOldMeshIsOff(ctx, r.oldInstallation); err != nil {
 			return err
 		}
@@ -134,6 +138,11 @@ func (r *restorer) checkBackupAndMachine(ctx context.Context) error {
 	r.Foundation = cmp.Or(string(r.oldInstallation.Files["genesis/foundation"]), installation.FoundationProcesses)
 	if err := r.resolveExternalFromBackup(); err != nil {
 		return err
+	}
+	if r.options.Rehearse {
+		if err := checkRehearsable(r.backup, r.target.hasImages(), r.Services); err != nil {
+			return err
+		}
 	}
 	if r.Address == "" && ports.IsLocalAddress(r.backup.Address) {
 		r.Address = r.backup.Address

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/network/egress"
 )
 
 const (
@@ -29,6 +31,9 @@ func (r Repository) command(ctx context.Context, program string, args []string) 
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = interruptTimeout
+	if egress.IsBlocked() && strings.HasPrefix(r.Location, "s3:") {
+		egress.Exempt(cmd)
+	}
 	return cmd
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/http"
 	"net/url"
 	"path"
@@ -62,6 +63,11 @@ func New(credential schema.Credential, proxy func(*http.Request) (*url.URL, erro
 	}
 	name, prefix, _ := strings.Cut(strings.Trim(u.Path, "/"), "/")
 	return &Bucket{Client: client, Name: name, Prefix: prefix, accessKey: credential.User, transport: transport}, nil
+}
+
+// DialWith replaces the function that opens connections. It must precede the first request.
+func (b *Bucket) DialWith(dial func(ctx context.Context, network, address string) (net.Conn, error)) {
+	b.transport.DialContext = dial
 }
 
 // Close closes idle connections.

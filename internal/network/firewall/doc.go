@@ -33,4 +33,10 @@
 // The engine forwards a published port's packets, so they never pass the input rules. The host therefore copies those rules, of iptables,
 // ip6tables and nftables, to the prerouting hook. There the kernel evaluates them for each new connection to a public port, with the
 // node's own address and port. Sending the packets through the engine's proxy instead would hide the client's address.
+//
+// # Rehearsals
+//
+// The machine of a rehearsal has production's keys, so another table refuses every connection that would leave it. That covers the
+// machine's own processes too, because the controller, the ingress and some applications use its network. Package egress has the
+// exception for the backup target.
 package firewall

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/data/restic"
 	"github.com/mesh-control/mesh/internal/data/s3bucket"
+	"github.com/mesh-control/mesh/internal/network/egress"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -34,9 +35,16 @@ func probeRepository(ctx context.Context, target Target, location string) (err e
 
 // openBucket returns a client for a URL within an S3 target. The caller closes it.
 func openBucket(target Target, location string) (*s3bucket.Bucket, error) {
-	return s3bucket.New(schema.Credential{
+	bucket, err := s3bucket.New(schema.Credential{
 		URL: location + "?" + url.Values{"region": {target.Region}}.Encode(), User: target.AccessKey, Password: target.SecretKey, CA: target.CA,
 	}, http.ProxyFromEnvironment)
+	if err != nil {
+		return nil, err
+	}
+	if egress.IsBlocked() {
+		bucket.DialWith(egress.Dial)
+	}
+	return bucket, nil
 }
 
 func probeBucket(ctx context.Context, target Target, location string) error {

@@ -35,7 +35,7 @@ func CheckOldMeshIsOff(ctx context.Context, fingerprint string, addresses ...str
 	for i, address := range addresses {
 		if responds[i] {
 			return fmt.Errorf("the mesh in the backup still runs at %s, and two copies would both serve its data and run its jobs: "+
-				"power that machine off, and repeat the command. Nothing was changed", address)
+				"power that machine off, and repeat the command; or add --rehearse for an isolated copy. Nothing was changed", address)
 		}
 	}
 	return ctx.Err()

@@ -51,6 +51,8 @@ type Summary struct {
 	// Mappings lists the original names of the external images that were imported into the mesh's registry.
 	// The backup contains the image data only if the operator asked to include images.
 	Mappings []string `json:"mappings,omitempty"`
+	// KnowsRehearsals is set by the releases that can run as a rehearsal.
+	KnowsRehearsals bool `json:"knowsRehearsals,omitempty"`
 }
 
 // Release is one built version of a module.

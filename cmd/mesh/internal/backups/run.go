@@ -117,6 +117,9 @@ func PrintBackupStatus(a *cli.App, status api.BackupStatus) {
 		return
 	}
 	fmt.Fprintf(a.Stdout, "target:   %s\n", status.Location)
+	if status.Rehearsal {
+		fmt.Fprintln(a.Stdout, "this mesh is a rehearsal: it only reads the target, and writes restore points instead")
+	}
 	if by := status.ReplacedBy; by != nil {
 		fmt.Fprintf(a.Stdout, "replaced: another mesh took the target at %s; this one writes only restore points, until mesh backup target takes it back\n",
 			by.Since.UTC().Format(time.RFC3339))

@@ -61,10 +61,10 @@ func (s Store) Resolve(choice string) string {
 	return choice
 }
 
-// NameOf returns the name of a context for the mesh with a fingerprint, or "".
+// NameOf returns the name of a context for the mesh with a fingerprint, or "". It skips those of rehearsals.
 func (s Store) NameOf(fingerprint string) string {
 	for name, file := range s.all() {
-		if file.Fingerprint == fingerprint {
+		if file.Fingerprint == fingerprint && !file.Rehearsal {
 			return name
 		}
 	}
@@ -95,6 +95,11 @@ func (s Store) Describe(path string, file apiclient.ContextFile) string {
 
 // CheckAvailable fails if a name belongs to another mesh, whose only token it may hold.
 func (s Store) CheckAvailable(name, fingerprint string) error {
+	return s.CheckAvailableFor(name, apiclient.ContextFile{Fingerprint: fingerprint})
+}
+
+// CheckAvailableFor is like [Store.CheckAvailable], and counts a mesh and its rehearsal as two.
+func (s Store) CheckAvailableFor(name string, file apiclient.ContextFile) error {
 	if err := CheckName(name); err != nil {
 		return err
 	}
@@ -104,15 +109,15 @@ func (s Store) CheckAvailable(name, fingerprint string) error {
 		return nil
 	case err != nil:
 		return err
-	case stored.Fingerprint != fingerprint:
+	case stored.Fingerprint != file.Fingerprint || stored.Rehearsal != file.Rehearsal:
 		return fmt.Errorf("the context %s belongs to another mesh, at %s: pass another --name, or delete %s if that mesh is gone", name, stored.URL, s.Path(name))
 	}
 	return nil
 }
 
-// Save writes a context, which becomes the default if there is none.
+// Save writes a context, which becomes the default if there is none, unless it is a rehearsal's.
 func (s Store) Save(name string, file apiclient.ContextFile) error {
-	if err := s.CheckAvailable(name, file.Fingerprint); err != nil {
+	if err := s.CheckAvailableFor(name, file); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(s.Path(name)), 0o700); err != nil {
@@ -121,7 +126,7 @@ func (s Store) Save(name string, file apiclient.ContextFile) error {
 	if err := files.WriteJSON(s.Path(name), file); err != nil {
 		return err
 	}
-	if files.Exists(s.Resolve("")) {
+	if file.Rehearsal || files.Exists(s.Resolve("")) {
 		return nil
 	}
 	return files.Write(s.defaultNameFile(), []byte(name+"\n"), 0o600, files.KeepOwner)

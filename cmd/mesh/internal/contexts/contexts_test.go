@@ -43,3 +43,21 @@ func TestDescribePrefersTheStoredName(t *testing.T) {
 		}
 	}
 }
+
+func TestRehearsalNeverTakesThePlaceOfProduction(t *testing.T) {
+	store := Store(t.TempDir())
+	production := apiclient.ContextFile{URL: "https://production", Fingerprint: "same", Token: "t"}
+	rehearsal := apiclient.ContextFile{URL: "https://copy", Fingerprint: "same", Token: "t", Rehearsal: true}
+	if err := store.Save("copy", rehearsal); err != nil {
+		t.Fatal(err)
+	}
+	if store.Resolve("") == store.Path("copy") || store.NameOf("same") != "" {
+		t.Errorf("default = %s, name of the mesh = %q; want neither to be the rehearsal", store.Resolve(""), store.NameOf("same"))
+	}
+	if err := store.Save("production", production); err != nil {
+		t.Fatal(err)
+	}
+	if store.Save("production", rehearsal) == nil || store.Save("copy", production) == nil {
+		t.Error("one context has replaced the other, want refusals")
+	}
+}

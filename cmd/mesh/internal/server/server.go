@@ -45,6 +45,7 @@ type State struct {
 
 	FromBackup bool // the installation was started from a backup
 	Recovering bool // the installer has not followed that recovery to its end
+	Rehearsal  bool // that recovery is a rehearsal
 
 	ChangingKeys bool     // a replacement of the mesh's keys is unfinished
 	RetiredCAs   []string // the fingerprints that the mesh had before it got new keys
@@ -81,6 +82,7 @@ value disk "$(df -Pk "$existing" | awk 'NR == 2 { print $4 }')"
 [ ! -e "$1/genesis/adopted.json" ] || value installed yes
 grep -qs '"deferred": *true' "$1/genesis/images.json" && [ ! -e "$1/genesis/plugins.json" ] || value go yes
 [ ! -e "$1/genesis/restore.json" ] || value restored yes
+! grep -qs '"rehearsal": *true' "$1/genesis/restore.json" || value rehearsal yes
 [ ! -e "$1/genesis/recovering" ] || value recovering yes
 [ ! -e "$1/genesis/key-change.json" ] || value changing yes
 [ ! -e "$1/genesis/keys/retired-cas" ] || value retired "$(tr '\n' ' ' <"$1/genesis/keys/retired-cas")"
@@ -100,7 +102,7 @@ func (s *Server) Inspect(ctx context.Context) error {
 		HasApt: values["apt"] != "", HasInstaller: values["installer"] != "", Started: values["started"] != "", Installed: values["installed"] != "",
 		Addresses: strings.Fields(values["addresses"]), RouteAddress: values["route"], Packages: strings.Fields(values["packages"]),
 		NeedsGo:    values["installed"] != "" && values["go"] != "",
-		FromBackup: values["restored"] != "", Recovering: values["recovering"] != "",
+		FromBackup: values["restored"] != "", Recovering: values["recovering"] != "", Rehearsal: values["rehearsal"] != "",
 		ChangingKeys: values["changing"] != "", RetiredCAs: strings.Fields(values["retired"]),
 		Listeners: parseListeners(values["listeners"]), FreeDisk: parseKiB(values["disk"]), FreeMemory: parseKiB(values["memory"]),
 	}

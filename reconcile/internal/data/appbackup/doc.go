@@ -50,6 +50,7 @@
 // backupstore. The controller stores no number, only a random identity that is valid in one epoch (writer.go). A restored mesh
 // therefore takes the target with its first such command, whichever run sends it. A mesh that has been replaced keeps its schedule,
 // and writes restore points at its times. Stale backups are cached apart from the others, so no default can select one (stale.go).
+// A rehearsal behaves like a replaced mesh, but sends no claim (rehearsal.go).
 //
 // # Restore points
 //

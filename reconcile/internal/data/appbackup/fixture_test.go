@@ -83,6 +83,7 @@ type mesh struct {
 	keeping       []string                    // the commands that were to keep a database
 	encryptedTo   string                      // the public key of the mesh's last backup
 	registryLost  bool                        // the registry has no content
+	rehearsal     bool                        // the next restore of the mesh starts one
 	slowToCompose bool                        // a step of an operation times out waiting for the declarations
 }
 
@@ -293,7 +294,7 @@ SELECT ARRAY(SELECT tablename::text FROM pg_tables WHERE schemaname = 'mesh'
 		m.epoch++
 		m.restartController()
 		m.inTx(func(ctx context.Context, tx pgx.Tx) error {
-			return m.Hosts[0].RecordRestore(ctx, tx, extension.Restore{Epoch: m.epoch})
+			return m.Hosts[0].RecordRestore(ctx, tx, extension.Restore{Epoch: m.epoch, Rehearsal: m.rehearsal})
 		})
 		m.exec(`UPDATE mesh.manifests SET lost = false`) // as after mesh build --behind
 		for _, h := range m.hosts {

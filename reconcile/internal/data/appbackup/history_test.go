@@ -32,6 +32,9 @@ func TestHistoryChoosesAProviderForARemovedModule(t *testing.T) { checkHistories
 // Every seventh history runs beside the server that a recovery has replaced.
 func TestHistoryBesideTheOldServer(t *testing.T) { checkHistories(t, 12, 1) }
 
+// Every seventh history ends with a rehearsal.
+func TestHistoryEndsWithARehearsal(t *testing.T) { checkHistories(t, 13, 1) }
+
 func TestSoakHistory(t *testing.T) { checkHistories(t, 1, testenv.Scale(30, 2000)) }
 
 // checkHistories runs the histories of count seeds, or those that MESH_HISTORY selects, as FIRST or FIRST-LAST.
@@ -50,6 +53,9 @@ func checkHistories(t *testing.T, first, count int) {
 			actions := history.Generate(uint64(seed), nodeNames)
 			if seed%7 == 5 {
 				actions = withOldServer(actions)
+			}
+			if seed%7 == 6 {
+				actions = append(actions, history.Action{Name: rehearseAction})
 			}
 			providers := providers{twoDatabases: seed%3 == 0, withCluster: seed%4 == 2} // those histories take longer
 			problems, transcript := playHistory(t, actions, providers)
@@ -109,7 +115,7 @@ func playHistory(t *testing.T, actions []history.Action, providers providers) (p
 	}
 	h.settle()
 	h.restoreMesh = h.backUpMesh()
-	for _, a := range actions {
+	for _, a := range slices.DeleteFunc(slices.Clone(actions), isRehearsal) {
 		if h.perform(a); a.Repeated {
 			h.perform(a)
 		}
@@ -126,6 +132,9 @@ func playHistory(t *testing.T, actions []history.Action, providers providers) (p
 	h.checkWrites()
 	h.checkConfig()
 	h.checkOldServerIgnored()
+	if slices.ContainsFunc(actions, isRehearsal) {
+		h.rehearse()
+	}
 	return h.problems, h.transcript
 }
 

@@ -448,6 +448,7 @@ func (h *host) runBackupCommand(kind string, in command.BackupIn) (out command.B
 	}
 	h.open(in.Access, &h.access)
 	h.commands[kind] = in
+	h.checkTargetIsOnlyRead(kind, in)
 	if out.ReplacedBy = h.claimTarget(in); out.ReplacedBy != nil && kind != command.BackupScan.Name {
 		return out, nil
 	}

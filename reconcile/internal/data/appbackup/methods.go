@@ -165,10 +165,10 @@ func startScan(ctx context.Context, c *extension.MethodContext, in api.BackupMod
 		return api.BackupRun{}, err
 	}
 	r := newRun(c.Context, in.Module, api.RunScan, c.Caller.Name)
+	r.Plan = []step{{Action: command.BackupScan.Name, Node: node}}
 	if areAllRetired(known) { // the module has no repository for the new key yet, and a scan would fail without one
-		r.Plan = append(r.Plan, step{Action: command.BackupPrepare.Name, Node: node})
+		r.Plan = scanSteps(node, p.settings.Rehearsal)
 	}
-	r.Plan = append(r.Plan, step{Action: command.BackupScan.Name, Node: node})
 	return r.status(), r.insert(ctx, c.Context, c.Tx)
 }
 

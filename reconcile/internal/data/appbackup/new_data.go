@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 )
@@ -110,7 +109,7 @@ func (p *planner) startFirstScan(ctx context.Context, c *extension.Context, tx p
 		return err
 	}
 	r := newRun(c, module, api.RunScan, scheduleCaller)
-	r.Plan = []step{{Action: command.BackupPrepare.Name, Node: node}, {Action: command.BackupScan.Name, Node: node}}
+	r.Plan = scanSteps(node, p.settings.Rehearsal)
 	return r.insert(ctx, c, tx)
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -43,6 +42,7 @@ type settings struct {
 	Next                      *time.Time
 	LocalTo                   string            // see [api.BackupStatus.LocalTo]
 	ReplacedBy                *api.BackupWriter // see [api.BackupStatus.ReplacedBy]
+	Rehearsal                 bool              // see [api.BackupStatus.Rehearsal]
 }
 
 var errNoTarget = &api.Error{
@@ -62,6 +62,9 @@ FROM mesh.backup_settings s`).Scan(&s.Location, &s.Recipient, &s.Node, &s.Policy
 		return s, fmt.Errorf("read the backup settings: %w", err)
 	}
 	if s.ReplacedBy, err = writer.replacementAt(ctx, q, s.Location); err != nil {
+		return s, err
+	}
+	if s.Rehearsal, err = extension.IsRehearsal(ctx, q); err != nil {
 		return s, err
 	}
 	if s.Policy.KeepHours == nil { // a retention that an operator chose with an earlier release stays as it is
@@ -85,7 +88,7 @@ func readOptionalSettings(ctx context.Context, q extension.Queryer) (settings, e
 func (s settings) hasTarget() bool { return s.Location != "" }
 
 // writesToTarget is false if the schedule writes restore points instead.
-func (s settings) writesToTarget() bool { return s.hasTarget() && s.ReplacedBy == nil }
+func (s settings) writesToTarget() bool { return s.hasTarget() && s.ReplacedBy == nil && !s.Rehearsal }
 
 // schedulesBackups reports whether the schedule is on, and writes to the target.
 func (s settings) schedulesBackups() bool { return s.Next != nil && s.writesToTarget() }
@@ -138,6 +141,10 @@ func validateTarget(in api.BackupTargetIn) error {
 }
 
 func setTarget(ctx context.Context, c *extension.MethodContext, in api.BackupTargetIn) (api.BackupRun, error) {
+	rehearsal, err := checkTargetMayChange(ctx, c.Tx)
+	if err != nil {
+		return api.BackupRun{}, err
+	}
 	if err := lockIdle(ctx, c.Context, c.Tx); err != nil {
 		return api.BackupRun{}, err
 	}
@@ -166,7 +173,7 @@ func setTarget(ctx context.Context, c *extension.MethodContext, in api.BackupTar
 		return api.BackupRun{}, err
 	}
 	r := newRun(c.Context, api.MeshBackups, api.RunTarget, c.Caller.Name)
-	r.Plan = []step{{Action: command.BackupPrepare.Name, Node: in.Node}, {Action: command.BackupScan.Name, Node: in.Node}}
+	r.Plan = scanSteps(in.Node, rehearsal)
 	return r.status(), r.insert(ctx, c.Context, c.Tx)
 }
 
@@ -230,6 +237,9 @@ ON CONFLICT (one) DO UPDATE SET location = $1, recipient = $2, node = $3`,
 }
 
 func removeTarget(ctx context.Context, c *extension.MethodContext, _ api.None) (none api.None, err error) {
+	if _, err := checkTargetMayChange(ctx, c.Tx); err != nil {
+		return none, err
+	}
 	if err := lockIdle(ctx, c.Context, c.Tx); err != nil {
 		return none, err
 	}

@@ -50,6 +50,7 @@ func showStatus(ctx context.Context, c *extension.MethodContext, _ api.None) (ap
 	}
 	out.LocalTo = current.LocalTo
 	out.ReplacedBy = current.ReplacedBy
+	out.Rehearsal = current.Rehearsal
 	if out.Location, out.Policy = current.Location, current.Policy; current.schedulesBackups() {
 		out.Next = *current.Next
 	}
@@ -180,6 +181,9 @@ func checkBackups(ctx context.Context, c *extension.Context) (findings []api.Fin
 	}
 	if err != nil {
 		return nil, err
+	}
+	if current.Rehearsal { // production answers for the backups
+		return nil, nil
 	}
 	if current.ReplacedBy != nil {
 		return checkReplaced(ctx, c.Store, current)

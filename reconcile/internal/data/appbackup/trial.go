@@ -50,7 +50,7 @@ func startDueTrial(ctx context.Context, work *extension.Run, _ string) (string, 
 		if err != nil {
 			return err
 		}
-		if current.ReplacedBy != nil { // the other mesh tries the backups, and expires those in this one's lists
+		if !current.writesToTarget() { // the other mesh tries the backups, and expires those in this one's lists
 			return nil
 		}
 		p, err := newPlanner(ctx, tx, current)

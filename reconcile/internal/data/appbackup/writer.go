@@ -57,8 +57,18 @@ func (r *run) ensureWriter(ctx context.Context, tx pgx.Tx) (writerState, error) 
 }
 
 // claimFor returns the claim of a step's command, or nil. A scan has one so that a recovery takes the target before it chooses backups.
-// The scan that follows the check of a new target's password takes it from any writer.
+// The scan that follows the check of a new target's password takes it from any writer. A rehearsal claims nothing, and any step that
+// would write fails here, however it was planned.
 func (r *run) claimFor(ctx context.Context, tx pgx.Tx, s step) (*command.BackupClaim, error) {
+	rehearsal, err := extension.IsRehearsal(ctx, tx)
+	switch {
+	case err != nil:
+		return nil, err
+	case rehearsal && s.writesToTarget():
+		return nil, errRehearsal
+	case rehearsal:
+		return nil, nil
+	}
 	claiming := []string{command.BackupSave.Name, command.BackupRecord.Name, command.BackupExpire.Name, command.BackupScan.Name}
 	if s.Point != "" || !slices.Contains(claiming, s.Action) {
 		return nil, nil
@@ -114,8 +124,11 @@ func (r runner) resumeWriting(ctx context.Context, tx pgx.Tx, before settings) e
 	return markDue(ctx, tx, p.scheduledModules(), r.c.Clock.Now().Add(firstBackupDelay))
 }
 
-// checkWriter refuses a write to a target that another mesh has taken.
+// checkWriter refuses a write to a target that another mesh has taken, or that is production's.
 func (s settings) checkWriter() error {
+	if s.Rehearsal {
+		return errRehearsal
+	}
 	if s.ReplacedBy == nil {
 		return nil
 	}

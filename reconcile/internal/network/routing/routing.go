@@ -35,8 +35,8 @@ func Extension(mesh string, gateway *Gateway) extension.Extension {
 		StatusHandlers: []extension.StatusHandler{recordReport},
 		Reconcilers: []extension.Reconciler{
 			{Name: workSync, ShardBy: extension.ShardNone, Run: syncer.run, Periodic: []extension.Periodic{{Key: syncKey, Every: 30 * time.Second}}},
-			{Name: workOrder, ShardBy: extension.ShardNone, Run: orderCertificate},
-			{Name: workRenewalInfo, ShardBy: extension.ShardNone, Run: checkRenewalInfo},
+			{Name: workOrder, ShardBy: extension.ShardNone, Run: orderCertificate, SkipInRehearsal: true},
+			{Name: workRenewalInfo, ShardBy: extension.ShardNone, Run: checkRenewalInfo, SkipInRehearsal: true},
 		},
 		API: func(c *extension.Context) []extension.Method {
 			gateway.ext = c

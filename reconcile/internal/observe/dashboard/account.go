@@ -108,6 +108,7 @@ func downloadContextFile(r *request, w http.ResponseWriter) error {
 	}
 	file := apiclient.ContextFile{
 		Mesh: r.Mesh, URL: "https://" + addresses[0], Addresses: strings.Join(addresses[1:], " "), Ingress: viaIngress, Fingerprint: r.Fingerprint,
+		Rehearsal: r.Host.IsRehearsal(),
 	}
 	if file.Token, err = r.SignIn.ReplaceToken(w, r.http, r.postedLogin()); err != nil {
 		return r.refuseAccountForm(w, err)

@@ -93,6 +93,10 @@ func (s *statusService) meshStatus(ctx context.Context, c *extension.MethodConte
 		return err
 	})
 	group.Go(func() error { return s.addSources(groupCtx, c, &status) })
+	group.Go(func() (err error) {
+		status.Rehearsal, err = extension.IsRehearsal(groupCtx, c.Store)
+		return err
+	})
 	if !c.Scope.Limited {
 		group.Go(func() (err error) {
 			status.Builders, err = s.Builds.Builders(groupCtx, c.Store)

@@ -45,7 +45,7 @@ func Extension() extension.Extension {
 		},
 		Reconcilers: []extension.Reconciler{
 			{Name: workAdvance, ShardBy: extension.ShardNone, Run: advance},
-			{Name: workSchedule, ShardBy: extension.ShardNone, Run: startDueJobs},
+			{Name: workSchedule, ShardBy: extension.ShardNone, Run: startDueJobs, SkipInRehearsal: true},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: sweep, Periodic: []extension.Periodic{{Key: "all", Every: 20 * time.Second}}},
 		},
 		SelfCheck: checkSchedules, References: listReferences, AfterRestore: abandonRuns, Prune: pruneRuns,

@@ -65,6 +65,9 @@ func statusCommand(a *cli.App) *cobra.Command {
 
 func printStatus(a *cli.App, status api.Status, all bool) {
 	fmt.Fprintf(a.Stdout, "mesh %s, version %s, %d in the build queue\n\n", status.Mesh, cli.ShortHashes(status.Version), status.Queue)
+	if status.Rehearsal {
+		fmt.Fprint(a.Stdout, "this mesh is a rehearsal: it has no outbound network, and runs no backups, scheduled jobs or alerts\n\n")
+	}
 	views.WarnIfCatalogueDown(a, status.Catalogue)
 	views.PrintNodes(a, status.Nodes, false)
 	fmt.Fprintln(a.Stdout)

@@ -91,6 +91,7 @@ func setupCommand(a *cli.App) *cobra.Command {
 	flags.StringVar(&s.backup.Location, "backup", "", "S3 URL, or directory on the server, for hourly backups; without --key-file, a recovery key is created")
 	flags.StringVar(&s.recovery.target, "recover", "", "recover a lost mesh from its backup `TARGET`: an S3 URL, or a directory on the server; needs --key-file")
 	flags.StringSliceVar(&s.recovery.lost, "lost", nil, "with --recover, another `NODE` that was lost, whose replacement gets its data; may be repeated")
+	flags.BoolVar(&s.recovery.rehearse, "rehearse", false, "with --recover, recover a copy beside the running mesh; it only reads the target, and the server loses its outbound network")
 	s.backupFlags.AddTo(command)
 	s.certificates.AddFlags(flags)
 	return command
@@ -112,6 +113,10 @@ func (s *ServerSetup) checkFlags(cmd *cobra.Command, destination string) (err er
 		return fmt.Errorf("--address %s: expected an IPv4 address", s.address)
 	case !path.IsAbs(s.dir):
 		return fmt.Errorf("--dir %s: expected an absolute path on the server", s.dir)
+	case s.recovery.rehearse && s.recovery.target == "":
+		return errors.New("--rehearse requires --recover")
+	case s.recovery.rehearse && len(s.recovery.lost) > 0:
+		return errors.New("a rehearsal has no other node, so omit --lost")
 	case s.recovery.target != "":
 		if err := s.recovery.readSecrets(cmd.Context(), s.App, s.backupFlags); err != nil {
 			return err
@@ -144,6 +149,7 @@ func (s *ServerSetup) checkFlagsOfMode(cmd *cobra.Command) (err error) {
 	case s.recovery.target != "":
 		allowed = []string{
 			"recover", "key-file", "s3-credentials-file", "s3-region", "s3-ca", "lost", "name", "release", "complete", "dir", "address", "public-address",
+			"rehearse",
 		}
 	case cmd.Flags().Changed("recover"): // an unset variable must not install a new mesh
 		return errors.New("--recover needs the backup target, such as /mnt/backups or https://s3.example.com/BUCKET")
@@ -193,6 +199,11 @@ func (s *ServerSetup) run(ctx context.Context, destination string) error {
 		return err
 	}
 	switch {
+	case s.Server.Rehearsal && !s.recovery.rehearse: // it has production's fingerprint, by which the other modes find their context
+		return &cli.ExitError{Code: cli.ExitFailed, Message: destination + " has a rehearsal; nothing was changed", Hints: []string{
+			"to resume it or get its context: mesh setup " + destination + " --recover TARGET --key-file KEY --rehearse",
+			"to use the server for anything else, first run there: mesh-genesis uninstall --dir " + s.dir,
+		}}
 	case s.Join != "":
 		return s.addNode(ctx)
 	case s.Server.JoinedNode.Name != "" && !s.Server.Started:

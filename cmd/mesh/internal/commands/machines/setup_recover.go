@@ -26,9 +26,10 @@ import (
 
 // recoveryFlags are the flags of mesh setup --recover.
 type recoveryFlags struct {
-	target  string
-	lost    []string
-	request recovery.Request // has the key and the target's credentials
+	target   string
+	lost     []string
+	rehearse bool
+	request  recovery.Request // has the key and the target's credentials
 }
 
 func (f *recoveryFlags) readSecrets(ctx context.Context, a *cli.App, access backups.TargetFlags) error {
@@ -60,12 +61,13 @@ type meshRecovery struct {
 
 // recoveryResult is the JSON output of mesh setup --recover.
 type recoveryResult struct {
-	Context string         `json:"context"`
-	File    string         `json:"file"`
-	URL     string         `json:"url"`
-	Backup  string         `json:"backup"` // the ID of the mesh's backup that was recovered
-	Routes  []checkedRoute `json:"routes"`
-	DNS     []staleRecord  `json:"dns"`
+	Context   string         `json:"context"`
+	File      string         `json:"file"`
+	URL       string         `json:"url"`
+	Backup    string         `json:"backup"` // the ID of the mesh's backup that was recovered
+	Rehearsal bool           `json:"rehearsal,omitempty"`
+	Routes    []checkedRoute `json:"routes"`
+	DNS       []staleRecord  `json:"dns"`
 }
 
 func (s *ServerSetup) recoverMesh(ctx context.Context) error {
@@ -117,6 +119,9 @@ func (r *meshRecovery) prepareServer(ctx context.Context) error {
 	for _, node := range r.recovery.lost {
 		r.installer.Flags = append(r.installer.Flags, "--lost="+node)
 	}
+	if r.recovery.rehearse { // an earlier installer refuses the flag, but would ignore a field of the request
+		r.installer.Flags = append(r.installer.Flags, "--rehearse")
+	}
 	keepsPrograms := machine.Installed || (machine.Started && r.releaseLocation == "" && !r.complete)
 	if machine.HasInstaller && keepsPrograms {
 		return machine.InstallDependencies(ctx)
@@ -133,14 +138,23 @@ func (r *meshRecovery) confirmPlan(ctx context.Context) (recovery.Plan, error) {
 	}
 	r.installer.Request.Backup = plan.Backup
 	r.result.Backup = plan.Backup
+	r.result.Rehearsal = r.recovery.rehearse
 	stored := r.store.NameOf(plan.Fingerprint)
+	if r.recovery.rehearse {
+		r.Name = cmp.Or(r.Name, "rehearsal-"+r.nameAfterHost())
+	}
 	r.Name = cmp.Or(r.Name, stored)
-	if err := r.store.CheckAvailable(cmp.Or(r.Name, r.nameAfterHost()), plan.Fingerprint); err != nil {
+	planned := apiclient.ContextFile{Fingerprint: plan.Fingerprint, Rehearsal: r.recovery.rehearse}
+	if err := r.store.CheckAvailableFor(cmp.Or(r.Name, r.nameAfterHost()), planned); err != nil {
 		return plan, err
 	}
 	if plan.Begun {
 		r.announce("resuming the recovery from backup %s", plan.Backup)
 		return plan, nil
+	}
+	if r.recovery.rehearse {
+		plan.Print(r.Stderr)
+		return plan, r.Confirm(ctx, "rehearse the recovery on "+r.Server.Host.Destination+", and block that server's outbound network?")
 	}
 	if stored != "" {
 		if err := checkStoredMeshIsOff(ctx, r.store.Path(stored)); err != nil {
@@ -234,7 +248,10 @@ func (r *meshRecovery) finish(ctx context.Context) error {
 		}
 	}
 	outcome := "the mesh is recovered"
-	if len(problems) > 0 {
+	switch {
+	case r.recovery.rehearse:
+		outcome = "the rehearsal runs"
+	case len(problems) > 0:
 		outcome = "the mesh runs"
 	}
 	err := r.PrintResult(r.result, func() {
@@ -271,7 +288,7 @@ func (r *meshRecovery) checkRoutes(ctx context.Context) error {
 	r.announce("requesting the routes")
 	routes, unserved := visitor.visitAll(ctx)
 	r.result.Routes = routes
-	if r.ingress == nil { // no record has led to the lost machine
+	if r.ingress == nil || r.recovery.rehearse { // no record has led to the lost machine, or each must stay
 		return unserved
 	}
 	domains, err := api.DomainList.Do(ctx, r.Client, api.None{})
@@ -284,6 +301,10 @@ func (r *meshRecovery) checkRoutes(ctx context.Context) error {
 }
 
 func (r *meshRecovery) backUp(ctx context.Context) error {
+	if r.recovery.rehearse {
+		r.announce("skipping the backup: a rehearsal only reads %s", r.recovery.target)
+		return nil
+	}
 	r.announce("backing up the mesh to %s", r.recovery.target)
 	if err := backups.RunBackups(ctx, r.quietly(), r.Client, api.BackupModuleIn{Module: api.MeshBackups}); err != nil {
 		return fmt.Errorf("the recovered mesh has no backup yet: %w", err)

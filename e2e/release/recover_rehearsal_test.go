@@ -1,0 +1,63 @@
+//go:build packages
+
+package release
+
+import (
+	"encoding/json"
+	"strings"
+
+	"github.com/mesh-control/mesh/reconcile/api"
+)
+
+// hashTarget includes the times of the directories, which show a lock file that was removed again.
+const hashTarget = `cd /srv/saved/backups; { find . -printf '%p %T@\n'; find . -type f -exec sha256sum {} +; } | sort | sha256sum`
+
+// rehearse recovers a copy of production on a server, from that server's /srv/saved. It uninstalls the copy afterwards.
+func (l lostMesh) rehearse(production, server machine) {
+	t := server.t
+	defer server.logStateIfFailed()
+	restore := "cd /srv/saved; mesh-genesis restore --dir /srv/mesh --from $PWD/backups --key-file recovery.key --address " + server.Address
+	requestProduction := "curl -fsS --max-time 10 -o /dev/null http://" + production.Address + ":8086/cgi-bin/records"
+	server.shell(requestProduction)
+	before := server.shell(hashTarget)
+
+	server.mustFail(restore, "--rehearse")
+	server.followScript(restore+" --rehearse", func(line string) bool { return strings.Contains(line, ": download ") })
+	server.mustFail(restore, "has a rehearsal")
+	server.followScript(restore+" --rehearse", nil)
+	for _, app := range sixApps {
+		l.checkPage(server, app)
+		if page := app.request(production, ""); strings.Contains(page, "recovered") {
+			t.Errorf("a write to the rehearsal's %s has reached production:\n%s", app.name, page)
+		}
+	}
+
+	var status api.Status
+	must(t, json.Unmarshal([]byte(server.shell("mesh status -o json 2>/dev/null")), &status))
+	if !status.Rehearsal || len(status.Nodes) != 1 {
+		t.Errorf("rehearsal = %t with %d nodes, want true with 1", status.Rehearsal, len(status.Nodes))
+	}
+	for _, command := range []string{
+		"mesh backup run", "mesh backup run notes", "mesh backup target /srv/saved/backups --key-file /srv/saved/recovery.key", "mesh node invite n2",
+	} {
+		server.mustFail(command, "this mesh is a rehearsal")
+	}
+	doctor := server.shell("mesh doctor || true")
+	t.Log(doctor)
+	for _, refused := range []string{"mesh backup run", "mesh backup target", "mesh node invite"} {
+		if strings.Contains(doctor, refused) {
+			t.Errorf("mesh doctor advises %s, which a rehearsal refuses", refused)
+		}
+	}
+
+	const inContainer = `nsenter --net --target "$(docker inspect --format '{{.State.Pid}}' %s)" `
+	container, _, _ := strings.Cut(server.containerIDs(bank.name)[bank.name], "\n")
+	server.mustFail(requestProduction, "curl: (7)")
+	server.mustFail(strings.Replace(inContainer, "%s", container, 1)+requestProduction, "curl: (7)")
+
+	server.shell("mesh-genesis uninstall --dir /srv/mesh --yes")
+	server.shell(requestProduction)
+	if after := server.shell(hashTarget); after != before {
+		t.Errorf("the target's digest = %s, want %s as before the rehearsal", after, before)
+	}
+}
