@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
@@ -14,6 +15,7 @@ import (
 // TestSetupListsEveryConflictBeforeUploading runs the real scripts in namespaces of its own, in place of an SSH session.
 func TestSetupListsEveryConflictBeforeUploading(t *testing.T) {
 	const uploaded = "the installer has run"
+	const rehearsal = "a rehearsal"
 	for name, c := range map[string]struct {
 		listeners, flags string
 		want             []string
@@ -22,6 +24,7 @@ func TestSetupListsEveryConflictBeforeUploading(t *testing.T) {
 			"mesh.test listens on 0.0.0.0:80", "0.0.0.0:443", "--behind-proxy", "needs 10.0.0.5:5432", "nothing was changed",
 		}},
 		"the advice is followed": {":80 :443 127.0.0.1:5432", "--behind-proxy", []string{uploaded}},
+		rehearsal:                {"", "", []string{"has a rehearsal; nothing was changed", "--rehearse"}},
 		"a foreign address":      {"", "--address 10.0.0.6", []string{"10.0.0.6 is not an address of the server"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -37,6 +40,11 @@ func TestSetupListsEveryConflictBeforeUploading(t *testing.T) {
 				defer listener.Close()
 			}
 			dir := t.TempDir()
+			if name == rehearsal {
+				if err := os.CopyFS(dir, fstest.MapFS{"srv/mesh/genesis/restore.json": {Data: []byte(`{"rehearsal": true}`)}}); err != nil {
+					t.Fatal(err)
+				}
+			}
 			const installer = "echo " + uploaded + "; exit 1"
 			sum := strings.TrimPrefix(schema.Digest([]byte(installer)), "sha256:")
 			isolate := ` unshare --mount sh -ec 'for dir in /run /var/cache /var/lib; do mount --bind "$1" $dir; done; eval "$0"' "$last" ` + t.TempDir()

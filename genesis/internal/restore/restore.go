@@ -27,6 +27,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -107,6 +108,8 @@ func Run(ctx context.Context, in *installation.Installation, steps Steps, option
 		return errors.New("restore: pass either --from TARGET or --file BACKUP")
 	case r.options.Rehearse && len(r.options.Lost) > 0:
 		return errors.New("restore: a rehearsal has no other node, so omit --lost")
+	case r.options.Rehearse && files.Exists(host.NewLayout("").ConfigFile()):
+		return errors.New("restore: this machine is a node of a mesh, which a rehearsal would cut off: use another one. Nothing was changed")
 	case r.options.From != "":
 		return r.recoverFromTarget(ctx)
 	case r.options.BackupID != "" || len(r.options.Lost) > 0 || r.options.Rehearse:

@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
-// describeTree includes the times of the directories, which show a lock file that was removed again.
-func (n *node) describeTree(dir string) map[string]string {
+// hashTree includes the times of the directories, which show a lock file that was removed again.
+func (n *node) hashTree(dir string) map[string]string {
 	tree := map[string]string{}
 	n.must(filepath.Walk(dir, func(name string, info fs.FileInfo, err error) error {
 		if err != nil {
@@ -36,7 +36,7 @@ func TestCommandsOfARehearsalLeaveTheTargetIdentical(t *testing.T) {
 	n.do(command.BackupPrepare)
 	n.in.Claim = &command.BackupClaim{Mesh: "production", Force: true}
 	n.do(command.BackupSave, command.BackupRecord)
-	before := n.describeTree(target)
+	before := n.hashTree(target)
 
 	n.in.Claim = nil
 	n.write("/volumes/files/a", "other")
@@ -45,7 +45,7 @@ func TestCommandsOfARehearsalLeaveTheTargetIdentical(t *testing.T) {
 	n.in.Point = "point"
 	n.in.Parts = []command.BackupPart{volumePart("files")}
 	n.do(command.BackupSave)
-	if after := n.describeTree(target); !maps.Equal(after, before) {
+	if after := n.hashTree(target); !maps.Equal(after, before) {
 		t.Errorf("the target = %v, want %v as before", after, before)
 	}
 }

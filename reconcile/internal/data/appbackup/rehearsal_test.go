@@ -144,9 +144,8 @@ func TestRehearsalGivesNoEmptyDatabaseInPlaceOfAnotherNodes(t *testing.T) {
 	m.wantSuccess(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
 
 	m.startRehearsal(m.backUpMesh(), "n1")
-	m.wantRecovery(api.RunRunning, "deferred shop: ")
+	m.wantRecovery(api.RunRunning, "deferred shop: its postgresql data is on postgres@n2")
 	m.wantNotLogged("start shop")
-	t.Log(do(m, api.BackupRunShow, api.BackupRunRef{Module: api.MeshBackups, ID: "recovery"}).Steps)
 	if run := m.finish(do(m, api.BackupRestore, api.RestoreIn{Module: "shop", Provider: "postgres@n1"})); run.State != api.RunSucceeded {
 		t.Errorf("the restore to the first node's server = %s: %s, want a success", run.State, run.Message)
 	}
