@@ -79,7 +79,8 @@ func restoreCommand() *cobra.Command {
 	cmd.Flags().StringVar(&r.From, "from", "", "backup target: the directory or S3 URL that 'mesh backup target' was given")
 	cmd.Flags().StringVar(&r.BackupID, "backup", "", "`ID` of the mesh's backup at the target, from 'mesh backup fetch' (default: the newest)")
 	cmd.Flags().StringSliceVar(&r.Lost, "lost", nil, "another `NODE` that was lost, whose replacement gets its modules and data; may be repeated")
-	cmd.Flags().BoolVar(&r.Rehearse, "rehearse", false, "with --from, recover a copy beside the running mesh; it only reads the target, and this machine loses its outbound network")
+	cmd.Flags().BoolVar(&r.Rehearse, "rehearse", false,
+		"with --from, recover a copy beside the running mesh; it only reads the target, and this machine loses its outbound network")
 	cmd.Flags().StringVar(&r.File, "file", "", "backup file written by 'mesh backup'")
 	cmd.Flags().StringArrayVar(&keyFiles, "key-file", nil,
 		"`FILE` with the recovery key from 'mesh backup key', or - for standard input; repeat it if the key was replaced")

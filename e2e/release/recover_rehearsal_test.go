@@ -17,7 +17,9 @@ func (l lostMesh) rehearse(production, server machine) {
 	t := server.t
 	defer server.logStateIfFailed()
 	restore := "cd /srv/saved; mesh-genesis restore --dir /srv/mesh --from $PWD/backups --key-file recovery.key --address " + server.Address
-	requestProduction := "curl -fsS --max-time 10 -o /dev/null http://" + production.Address + ":8086/cgi-bin/records"
+	// Production's controller is open to every machine, unlike its applications' ports. Any status will do.
+	requestProduction := "curl -ksS --max-time 10 -o /dev/null https://" + production.Address + ":" +
+		production.shell(`sed -n 's/.*"url": *"https:.*:\([0-9]*\)".*/\1/p' /srv/mesh/operator.json`)
 	server.shell(requestProduction)
 	before := server.shell(hashTarget)
 
@@ -50,10 +52,10 @@ func (l lostMesh) rehearse(production, server machine) {
 		}
 	}
 
-	const inContainer = `nsenter --net --target "$(docker inspect --format '{{.State.Pid}}' %s)" `
 	container, _, _ := strings.Cut(server.containerIDs(bank.name)[bank.name], "\n")
 	server.mustFail(requestProduction, "curl: (7)")
-	server.mustFail(strings.Replace(inContainer, "%s", container, 1)+requestProduction, "curl: (7)")
+	pid := server.shell(`docker inspect --format '{{.State.Pid}}' "$1"`, container)
+	server.mustFail("nsenter --net --target "+pid+" "+requestProduction, "curl: (7)")
 
 	server.shell("mesh-genesis uninstall --dir /srv/mesh --yes")
 	server.shell(requestProduction)

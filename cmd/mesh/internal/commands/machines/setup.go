@@ -91,7 +91,8 @@ func setupCommand(a *cli.App) *cobra.Command {
 	flags.StringVar(&s.backup.Location, "backup", "", "S3 URL, or directory on the server, for hourly backups; without --key-file, a recovery key is created")
 	flags.StringVar(&s.recovery.target, "recover", "", "recover a lost mesh from its backup `TARGET`: an S3 URL, or a directory on the server; needs --key-file")
 	flags.StringSliceVar(&s.recovery.lost, "lost", nil, "with --recover, another `NODE` that was lost, whose replacement gets its data; may be repeated")
-	flags.BoolVar(&s.recovery.rehearse, "rehearse", false, "with --recover, recover a copy beside the running mesh; it only reads the target, and the server loses its outbound network")
+	flags.BoolVar(&s.recovery.rehearse, "rehearse", false,
+		"with --recover, recover a copy beside the running mesh; it only reads the target, and the server loses its outbound network")
 	s.backupFlags.AddTo(command)
 	s.certificates.AddFlags(flags)
 	return command
