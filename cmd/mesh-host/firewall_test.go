@@ -53,3 +53,30 @@ func TestLongSystemdClosesPortsBeforeTheEngineStarts(t *testing.T) {
 		t.Errorf("after mesh-host stop --services, these remain:\n%s", left)
 	}
 }
+
+func TestLongSystemdStartsTheEngineOfARehearsalOnlyBehindTheBlock(t *testing.T) {
+	m := newMachine(t)
+	public, _, err := ed25519.GenerateKey(nil)
+	check(t, err)
+	check(t, host.SaveConfig(filepath.Join(m.state, "config.json"), host.Config{Mesh: "test", Node: "n1", Address: "192.0.2.1", DeclarationKey: public}))
+	const engine = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'nft list ruleset >/run/rules'\n[Install]\nWantedBy=multi-user.target\n"
+	check(t, os.WriteFile(filepath.Join(m.state, "docker.service"), []byte(engine), 0o600))
+	m.run("cd /var/lib/mesh/host && touch isolated && cp docker.service /etc/systemd/system && systemctl enable docker && /opt/mesh-host run --detach")
+	m.waitForOutput("ls /etc/systemd/system/docker.service.requires", "mesh-firewall")
+	m.run("/opt/mesh-host firewall --open") // concerns only the internal ports
+
+	m.mustExec(exec.Command("docker", "restart", "--time", "30", m.name))
+	m.waitForOutput("cat /run/rules", "goto refuse")
+	m.run("nft flush ruleset")
+	m.waitForOutput("nft list ruleset", "goto refuse")
+
+	m.run("systemctl stop mesh-host && echo damaged >/var/lib/mesh/host/firewall.json")
+	if m.shellCommand("systemctl restart docker").Run() == nil {
+		t.Error("the engine has started although mesh-firewall has failed")
+	}
+
+	m.run("/opt/mesh-host stop --services && systemctl restart docker")
+	if left := m.run("nft list ruleset; find /etc/systemd -name 'mesh-*'"); left != "" {
+		t.Errorf("after mesh-host stop --services, these remain:\n%s", left)
+	}
+}
