@@ -62,7 +62,8 @@ func (r *Restorer) Restore(ctx context.Context) error {
 func (r *Restorer) restore(ctx context.Context) error {
 	return r.run(func(s *installSteps) error {
 		options := restore.Options{
-			File: r.File, Key: r.Key, OtherKeys: r.OtherKeys, Plugins: r.Plugins, From: r.From, BackupID: r.BackupID, Lost: r.Lost, Rehearse: r.Rehearse,
+			File: r.File, Key: r.Key, OtherKeys: r.OtherKeys, Plugins: r.Plugins,
+			From: r.From, BackupID: r.BackupID, Lost: r.Lost, Rehearse: r.Rehearse,
 		}
 		return restore.Run(ctx, &s.Installation, s.restoreSteps(), options)
 	})

@@ -19,7 +19,8 @@ func TestLongSystemdClosesPortsBeforeTheEngineStarts(t *testing.T) {
 	m := newMachine(t)
 	public, private, err := ed25519.GenerateKey(nil)
 	check(t, err)
-	check(t, host.SaveConfig(filepath.Join(m.state, "config.json"), host.Config{Mesh: "test", Node: "n1", Address: "192.0.2.1", DeclarationKey: public}))
+	check(t, host.SaveConfig(filepath.Join(m.state, "config.json"),
+		host.Config{Mesh: "test", Node: "n1", Address: "192.0.2.1", DeclarationKey: public}))
 	d := testDeclaration(0)
 	d.Resources = []schema.Resource{{
 		ID: "foundation/registry", Type: schema.TypeService, Exec: "/bin/busybox", Args: []string{"httpd", "-f", "-p", "7400"},
@@ -35,7 +36,8 @@ func TestLongSystemdClosesPortsBeforeTheEngineStarts(t *testing.T) {
 	} {
 		check(t, os.WriteFile(filepath.Join(m.state, name), []byte(content), 0o600))
 	}
-	m.run("cd /var/lib/mesh/host && cp docker.service /etc/systemd/system && systemctl enable docker && /opt/mesh-host run --detach && /opt/mesh-host apply --file input.json")
+	m.run("cd /var/lib/mesh/host && cp docker.service /etc/systemd/system && " +
+		"systemctl enable docker && /opt/mesh-host run --detach && /opt/mesh-host apply --file input.json")
 	if warnings := m.run("systemd-analyze verify /etc/systemd/system/mesh-firewall.service"); strings.Contains(warnings, "mesh-firewall") {
 		t.Errorf("systemd-analyze printed:\n%s", warnings)
 	}
@@ -58,7 +60,8 @@ func TestLongSystemdStartsTheEngineOfARehearsalOnlyBehindTheBlock(t *testing.T) 
 	m := newMachine(t)
 	public, _, err := ed25519.GenerateKey(nil)
 	check(t, err)
-	check(t, host.SaveConfig(filepath.Join(m.state, "config.json"), host.Config{Mesh: "test", Node: "n1", Address: "192.0.2.1", DeclarationKey: public}))
+	check(t, host.SaveConfig(filepath.Join(m.state, "config.json"),
+		host.Config{Mesh: "test", Node: "n1", Address: "192.0.2.1", DeclarationKey: public}))
 	const engine = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'nft list ruleset >/run/rules'\n[Install]\nWantedBy=multi-user.target\n"
 	check(t, os.WriteFile(filepath.Join(m.state, "docker.service"), []byte(engine), 0o600))
 	m.run("cd /var/lib/mesh/host && touch isolated && cp docker.service /etc/systemd/system && systemctl enable docker && /opt/mesh-host run --detach")

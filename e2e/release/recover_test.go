@@ -146,7 +146,7 @@ func installAndLoseMesh(t *testing.T) lostMesh {
 	must(t, bucket.CreateBucket("backups"))
 	must(t, bucket.CreateBucket("joined"))
 	lost := lostMesh{saved: t.TempDir(), s3: gofakes3.New(bucket).Server(), alerts: &requestLog{}, pages: map[recordsApp]string{}}
-	installPackages(t, "m1", "m4", "m8") // now, because the git machine serves the release too
+	installPackages(t, "m1", "m4") // now, because the git machine serves the release too
 	m.shareGoCache()
 	m.runDocumented(installPage, installCommand)
 	m.shell("mesh domain default example.test; mesh assign ingress --node n1 --set pass-controller=true; mesh deploy ingress --yes")
@@ -182,11 +182,13 @@ du -sm backups`, s3Target))
 	lost.context = m.shell("cat /srv/mesh/operator.json")
 	t.Log(m.shell("mesh backup run remote; mesh backup run _mesh"))
 
-	early := recoveryMachine(t, "m8")
-	copyDirectory(t, m.Path("/srv/saved"), early.Path("/srv/saved"))
-	early.mustFail("cd /srv/saved; mesh-genesis restore --dir /srv/mesh --from $PWD/backups --key-file recovery.key",
-		"still runs at "+m.Address)
-	early.shell("[ ! -e /srv/mesh ]")
+	copyDirectory(t, git.Path("/srv/www/release"), lost.saved+"/release")
+	t.Run("Rehearsal", func(t *testing.T) {
+		server := recoveryMachine(t, "m8")
+		defer func() { must(t, server.Kill()) }()
+		copyDirectory(t, m.Path("/srv/saved"), server.Path("/srv/saved"))
+		lost.rehearse(machine{m.Machine, t}, server)
+	})
 
 	t.Log(m.shell(`cd /srv/saved; mesh backup target "$1" --key-file recovery.key --s3-credentials-file s3.env; mesh backup run`,
 		joinedBucket))
@@ -207,7 +209,6 @@ du -sm backups`, s3Target))
 	for _, w := range lost.writers {
 		w.stop()
 	}
-	copyDirectory(t, git.Path("/srv/www/release"), lost.saved+"/release")
 	must(t, git.Kill())
 	return lost
 }

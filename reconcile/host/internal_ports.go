@@ -296,7 +296,8 @@ func (pg *portGuard) enforceGuard(ctx context.Context, guard firewall.Guard, ver
 
 func (pg *portGuard) removeGuard(ctx context.Context) error {
 	pg.saved = nil
-	return errors.Join(netfilter.RemoveGuard(ctx, pg.layout.State), pg.layout.removeUnusedBootGuard())
+	err := netfilter.RemoveGuard(ctx, pg.layout.State)
+	return errors.Join(err, pg.layout.removeUnusedBootGuard())
 }
 
 func (pg *portGuard) savePolicy() error {

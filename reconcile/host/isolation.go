@@ -1,8 +1,6 @@
 package host
 
 import (
-	"errors"
-
 	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/reconcile/host/internal/bootguard"
 )
@@ -23,7 +21,10 @@ func (l Layout) enforceIsolation() error {
 
 // liftIsolation must follow the removal of all containers and services.
 func (l Layout) liftIsolation() error {
-	return errors.Join(l.isolation().Lift(), bootguard.Remove(l.Root))
+	if err := l.isolation().Lift(); err != nil {
+		return err
+	}
+	return bootguard.Remove(l.Root)
 }
 
 // removeUnusedBootGuard leaves the unit if a rehearsal needs it.

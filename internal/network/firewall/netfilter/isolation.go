@@ -93,7 +93,8 @@ func isolationChains(table *nftables.Table, foreignBridges []string) []*guardCha
 	isTCP := matchMeta(expr.MetaKeyL4PROTO, []byte{unix.IPPROTO_TCP})
 
 	refuse := &guardChain{Table: table, Name: "refuse"}
-	refuse.rules = append(refuse.rules, slices.Concat(isTCP, []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})) // applications fail at once
+	refuse.rules = append(refuse.rules,
+		slices.Concat(isTCP, []expr.Any{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})) // applications fail at once
 	refuse.add(nil, expr.VerdictDrop, "")
 
 	confine := &guardChain{Table: table, Name: "confine"}

@@ -23,7 +23,8 @@ func paths(root string) (unit, link string) {
 	return "/etc/systemd/system/" + name, "/etc/systemd/system/multi-user.target.wants/" + name
 }
 
-// render orders the unit after the firewalls, whose rules it copies, and which may flush every table. The engine starts even if the unit fails,
+// render orders the unit after the firewalls, whose rules it copies, and which may flush every table. The engine starts even if the unit
+// fails,
 // except after [InstallRequired].
 func render(program, root string) string {
 	quote := func(word string) string {

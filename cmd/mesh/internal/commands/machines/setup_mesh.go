@@ -144,7 +144,8 @@ func (s *ServerSetup) connectOrRepair(ctx context.Context, store contexts.Store)
 // connectThroughSSH sets s.client, and returns a context without a URL. It prefers the workstation's own token to the server's.
 func (s *ServerSetup) connectThroughSSH(ctx context.Context, store contexts.Store) (apiclient.ContextFile, error) {
 	host, operator := s.Server.Host, s.Server.Operator
-	file := apiclient.ContextFile{Mesh: operator.Mesh, Fingerprint: operator.Fingerprint, Ingress: true, SSH: host.Destination, Rehearsal: s.Server.Rehearsal}
+	file := apiclient.ContextFile{Mesh: operator.Mesh, Fingerprint: operator.Fingerprint,
+		Ingress: true, SSH: host.Destination, Rehearsal: s.Server.Rehearsal}
 	if controller, err := url.Parse(operator.URL); err == nil {
 		file.ControllerPort, _ = strconv.Atoi(controller.Port())
 	}
