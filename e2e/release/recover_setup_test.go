@@ -45,11 +45,13 @@ func (l lostMesh) recoverFromDirectory(server machine) {
 	server.shell("[ ! -e /srv/mesh ]; [ ! -e /srv/small/mesh ]")
 
 	killedAt := map[string]bool{}
+	var lastPhase string
 	for {
 		var last string
 		workstation.followScript(command, func(line string) bool {
 			step := recoveryStep.FindString(line)
-			if step == "" || killedAt[step] {
+			installsOn := step == "==> recovering the" && !strings.HasSuffix(lastPhase, " proof") // the installer outlives the CLI
+			if step == "" || killedAt[step] || installsOn {
 				return false
 			}
 			killedAt[step] = true
@@ -63,6 +65,9 @@ func (l lostMesh) recoverFromDirectory(server machine) {
 		})
 		if last == "" {
 			break
+		}
+		if !strings.HasPrefix(last, "==>") {
+			lastPhase = last
 		}
 		if strings.HasSuffix(last, " carry") {
 			l.checkKeyIsAbsent(server, workstation)

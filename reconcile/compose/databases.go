@@ -141,6 +141,9 @@ func (r *resolver) chooseProviderWithData(a Assignment, provision string) (*Bind
 		}
 		if home.Node == dbcluster.AllMembers {
 			blocked.Remedy = clusterElsewhereRemedy(home.Module)
+		} else if !slices.ContainsFunc(r.mesh.Nodes, func(n Node) bool { return n.Name == home.Node }) {
+			blocked.Remedy = fmt.Sprintf("the mesh has no node %s, so run mesh backup restore %s --provider %s@NODE; "+
+				"or, to start without the data: mesh database use %[2]s --provider %[3]s@NODE --empty", home.Node, home.Module, home.Provider)
 		}
 		return nil, blocked
 	}

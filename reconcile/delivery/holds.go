@@ -27,8 +27,8 @@ func readBusyModules(ctx context.Context, q inventory.Queryer, unfinished Unfini
 	for _, module := range unfinished.Scaled {
 		busy[module] = api.Blocked{Module: module, Reason: beingScaled, Message: "it is being scaled", Remedy: "push again when that has ended; mesh status shows it"}
 	}
-	for module, refusal := range incomplete { // the refusal asks for a restore, which a recovery may be about to run
-		busy[module] = api.Blocked{Module: module, Reason: dataBusy, Message: refusal.Message, Remedy: "mesh doctor shows how it gets its data back"}
+	for module, refusal := range incomplete {
+		busy[module] = api.Blocked{Module: module, Reason: dataBusy, Message: refusal.Message, Remedy: refusal.Remedy}
 	}
 	holds, err := moduledata.Holds(ctx, q)
 	for module, hold := range holds {

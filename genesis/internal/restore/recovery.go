@@ -245,7 +245,9 @@ func (r *restorer) useTarget(ctx context.Context, client *apiclient.Client) erro
 		Target: api.BackupTarget(r.target.Target), Secret: r.target.key.TargetSecret(), Recipient: r.target.key.Recipient(), Node: r.Node,
 	})
 	if refusal, refused := errors.AsType[*api.Error](err); refused && refusal.Code == api.CodeConflict && status.Location == r.target.Location {
-		fmt.Fprintln(r.Out, "      the target keeps its earlier credentials, because "+refusal.Message)
+		if r.target.AccessKey != "" {
+			fmt.Fprintln(r.Out, "      the target keeps its earlier credentials, because "+refusal.Message)
+		}
 		return nil
 	}
 	if err != nil {

@@ -368,8 +368,8 @@ func (h *session) recover() {
 	for _, module := range history.Modules {
 		h.must("place", h.placeIfRemoved(module))
 		h.must("bind", h.bindIfAmbiguous(module))
-		var refusal *api.Error
-		if errors.As(h.setStopped(module, false), &refusal) && strings.Contains(refusal.Remedy, "mesh backup restore") {
+		refusal, refused := errors.AsType[*api.Error](h.setStopped(module, false))
+		if refused && strings.Contains(refusal.Remedy, "mesh doctor") && h.isAdvisedToRestore(module) {
 			h.note("  %s", refusal.Message)
 			h.finish(do(h.mesh, api.BackupScan, api.BackupModuleIn{Module: module})) // as the CLI does
 			h.must("restore", try(h, api.BackupRestore, api.RestoreIn{Module: module}))
@@ -379,6 +379,12 @@ func (h *session) recover() {
 		h.must("deploy", h.deploy(module))
 	}
 	h.wait()
+}
+
+func (h *session) isAdvisedToRestore(module string) bool {
+	findings, err := selfCheck(h.t.Context(), h.Context())
+	h.check(err)
+	return slices.ContainsFunc(findings, func(f api.Finding) bool { return strings.Contains(f.Fix, "mesh backup restore "+module) })
 }
 
 func (h *session) wait() {

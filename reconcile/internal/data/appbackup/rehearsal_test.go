@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/backup/archive"
@@ -145,6 +147,11 @@ func TestRehearsalGivesNoEmptyDatabaseInPlaceOfAnotherNodes(t *testing.T) {
 
 	m.startRehearsal(m.backUpMesh(), "n1")
 	m.wantRecovery(api.RunRunning, "deferred shop: its postgresql data is on postgres@n2")
+	const hint = "mesh backup restore shop --provider postgres@NODE"
+	steps := do(m, api.BackupRunShow, api.BackupRunRef{Module: api.MeshBackups, ID: recovery.Run}).Steps
+	if !slices.ContainsFunc(steps, func(s api.BackupStep) bool { return strings.Contains(s.Description, hint) }) {
+		t.Errorf("steps = %+v, want one with %q", steps, hint)
+	}
 	m.wantNotLogged("start shop")
 	if run := m.finish(do(m, api.BackupRestore, api.RestoreIn{Module: "shop", Provider: "postgres@n1"})); run.State != api.RunSucceeded {
 		t.Errorf("the restore to the first node's server = %s: %s, want a success", run.State, run.Message)

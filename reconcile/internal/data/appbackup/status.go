@@ -132,6 +132,8 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	}
 	for _, module := range slices.Sorted(maps.Keys(incomplete)) {
 		refusal := incomplete.Refusal(module)
+		restore := restoreCommand(module, incomplete[module])
+		refusal.Remedy = "run " + restore + ", or accept the data as it is with mesh backup adopt " + module
 		if slices.Contains(willRestore, module) {
 			refusal.Remedy = "let the recovery restore it; if that waits for you, a warning backup.recovery says so"
 		}
@@ -153,6 +155,14 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	}
 	superseded, err := checkSupersededVolumes(ctx, c.Store, func(module string) bool { return len(incomplete[module]) > 0 || conflicts.Of(module) != nil })
 	return append(findings, superseded...), err
+}
+
+// restoreCommand returns the command that restores the given kinds of data. It spares the other kind, which may be newer than any backup.
+func restoreCommand(module string, kinds []string) string {
+	if len(kinds) == 1 {
+		return "mesh backup restore " + module + " --only " + kinds[0]
+	}
+	return "mesh backup restore " + module
 }
 
 // mayHaveBackups reports whether the mesh has a target, or the module a restore point.

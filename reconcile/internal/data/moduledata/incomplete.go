@@ -40,21 +40,13 @@ func (all Incomplete) WithSharers(shares map[string]map[string]string) map[strin
 	return refusals
 }
 
-// Refusal returns the error for a request that needs all of a module's data.
+// Refusal returns the error for a request that needs all of a module's data. It names no restore, which a recovery may be about to run.
 func (all Incomplete) Refusal(module string) *api.Error {
 	return &api.Error{
 		Code:    api.CodeBlocked,
 		Message: fmt.Sprintf("a recovery, restore or move has left the %s of %s incomplete", strings.Join(all[module], " and "), module),
-		Remedy:  "run " + RestoreCommand(module, all[module]) + ", or accept the data as it is with mesh backup adopt " + module,
+		Remedy:  "mesh doctor shows how it gets its data back",
 	}
-}
-
-// RestoreCommand returns the command that restores the given kinds of data. It spares the other kind, which may be newer than any backup.
-func RestoreCommand(module string, kinds []string) string {
-	if len(kinds) == 1 {
-		return "mesh backup restore " + module + " --only " + kinds[0]
-	}
-	return "mesh backup restore " + module
 }
 
 // SetMissing records which of a module's data is incomplete, and reports whether it has thereby become complete.
