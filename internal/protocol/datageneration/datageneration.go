@@ -32,6 +32,8 @@ type Record struct {
 	Generation int64      `json:"generation"`
 	Databases  []Database `json:"databases,omitempty"`
 	Nodes      []string   `json:"nodes,omitempty"` // of the replicas, if files have moved
+	// Abandoned lists the new databases of a move that has failed. A replica may have written to them.
+	Abandoned []Database `json:"abandoned,omitempty"`
 }
 
 // Database is a database on one provider.

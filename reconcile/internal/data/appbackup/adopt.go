@@ -44,6 +44,9 @@ func detectConflicts(ctx context.Context, c *extension.Context, tx pgx.Tx, repor
 		return err
 	}
 	for _, running := range reported {
+		if err := p.recordAbandoned(ctx, tx, running); err != nil {
+			return err
+		}
 		conflict := moduledata.Conflict{Running: running, Nodes: p.nodesInConflict(running)}
 		isNew, err := moduledata.RecordReport(ctx, tx, running, conflict.Nodes)
 		if err == nil && isNew {
@@ -52,6 +55,18 @@ func detectConflicts(ctx context.Context, c *extension.Context, tx pgx.Tx, repor
 			})
 		}
 		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordAbandoned lists the databases of a forgotten, failed move as superseded, because nothing else would report their writes.
+func (p *planner) recordAbandoned(ctx context.Context, tx pgx.Tx, running datageneration.Record) error {
+	inUse := slices.Concat(running.Databases, recordedPlace(p.Mesh, running.Module, false).Databases)
+	for _, d := range without(running.Abandoned, inUse) {
+		abandoned := api.Database{Module: running.Module, Provision: d.Provision, Provider: d.Provider, Name: d.Name}
+		if err := moduledata.Supersede(ctx, tx, abandoned); err != nil {
 			return err
 		}
 	}

@@ -53,6 +53,19 @@ func (r runner) markArrived(ctx context.Context, tx pgx.Tx) error {
 	return setMissing(ctx, r.c, tx, r.Module, without(incomplete[r.Module], r.replacedKinds()))
 }
 
+// declareOrigin keeps a mesh that is recovered during the undo of a move from adopting the new place.
+func (r runner) declareOrigin(ctx context.Context, tx pgx.Tx, origin datageneration.Record) error {
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	p, err := newPlanner(ctx, tx, settings{})
+	if err != nil {
+		return err
+	}
+	origin.Abandoned = without(recordedPlace(p.Mesh, r.Module, false).Databases, origin.Databases)
+	return raiseGeneration(ctx, r.c, tx, origin)
+}
+
 // runningIncompleteSQL selects the modules that count as incomplete although they have been started. A controller that was
 // rolled back does not clear the record.
 const runningIncompleteSQL = `
@@ -87,7 +100,11 @@ func setMissing(ctx context.Context, c *extension.Context, tx pgx.Tx, module str
 }
 
 func raiseGeneration(ctx context.Context, c *extension.Context, tx pgx.Tx, place datageneration.Record) error {
-	err := moduledata.Raise(ctx, tx, place.Module, c.Clock.Now(), func(r *datageneration.Record) { r.Databases, r.Nodes = place.Databases, place.Nodes })
+	err := moduledata.Raise(ctx, tx, place.Module, c.Clock.Now(), func(r *datageneration.Record) {
+		r.Databases = place.Databases
+		r.Nodes = place.Nodes
+		r.Abandoned = place.Abandoned
+	})
 	if err != nil {
 		return err
 	}

@@ -29,6 +29,9 @@ func TestHistoryRepeatsAFailedRecreation(t *testing.T) { checkHistories(t, 64, 1
 // In this history, a module is removed while a move adds a second database server. Deploying it again needs the advice to choose one.
 func TestHistoryChoosesAProviderForARemovedModule(t *testing.T) { checkHistories(t, 67, 1) }
 
+// In this history, the mesh is recovered while it undoes a move, and has already emptied the new database.
+func TestHistoryAdoptsTheOriginOfAFailedMove(t *testing.T) { checkHistories(t, 89, 1) }
+
 // Every seventh history runs beside the server that a recovery has replaced.
 func TestHistoryBesideTheOldServer(t *testing.T) { checkHistories(t, 12, 1) }
 

@@ -355,7 +355,12 @@ func (p *planner) planChange(ctx context.Context, c change) (steps []step, err e
 		commit = append(commit, expire)
 	}
 	if len(running) > 0 && running[0] == c.module {
-		steps, running = append(steps, releaseStep(actionStart, running[:1], releaseStep(actionStop, running[:1])...)...), running[1:]
+		undo := step{Action: actionStop, Modules: running[:1]}
+		if !p.lacksData(c.module) && slices.ContainsFunc(steps, step.canMoveBack) {
+			undo.Origin = recordedPlace(p.Mesh, c.module, p.HasFiles(c.module))
+		}
+		steps = append(steps, releaseStep(actionStart, running[:1], undo)...)
+		running = running[1:]
 	}
 	for _, s := range slices.Concat(releaseStep(actionStart, running), commit) {
 		s.Optional = true

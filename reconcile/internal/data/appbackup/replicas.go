@@ -27,6 +27,11 @@ func (r runner) startReleases(ctx context.Context, tx pgx.Tx, s *step) error {
 			}
 		}
 	}
+	if s.Origin.Module != "" {
+		if err := r.declareOrigin(ctx, tx, s.Origin); err != nil {
+			return err
+		}
+	}
 	if err := r.keepRestoredPaths(ctx, tx); err != nil {
 		return err
 	}

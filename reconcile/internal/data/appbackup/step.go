@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/datageneration"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
@@ -31,6 +32,8 @@ type step struct {
 	Move    relocation       `json:"move,omitzero"`
 	// Missing is the module's incomplete data after a relocation; see [moduledata.Incomplete].
 	Missing []string `json:"missing,omitempty"`
+	// Origin is the place to which a failed move returns. The stop declares it, because the next step empties the new place.
+	Origin datageneration.Record `json:"origin,omitzero"`
 	// Volumes names those that a relocation takes along.
 	Volumes []string `json:"volumes,omitempty"`
 	// Recreate is set if a relocation brings back a removed module.
@@ -132,6 +135,8 @@ func (s step) kind() stepKind {
 func (s step) String() string { return s.kind().describe(s) }
 
 func (s step) isOpen() bool { return s.State == "" || s.State == api.StepRunning }
+
+func (s step) canMoveBack() bool { return s.Action == actionRelocate && len(s.Undo) > 0 }
 
 // on names the step's node, for the end of its description.
 func (s step) on() string {
