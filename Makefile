@@ -11,8 +11,8 @@ GOENV    := scripts/machine go; . scripts/goenv;
 GOBUILD  := go build -ldflags '-s -w -X main.version=$(VERSION)'
 GOLANGCI := v2.16.0
 NFPM     := v2.49.1
-CONCURRENT := ./internal/bus ./internal/network/ingress/... ./internal/protocol/stream ./reconcile/work ./reconcile/extension \
-	./reconcile/dispatch ./reconcile/internal/network/streams ./reconcile/host/commands ./reconcile/host/services \
+CONCURRENT := ./internal/bus ./internal/network/ingress/... ./internal/protocol/stream ./internal/work ./reconcile/extension \
+	./reconcile/internal/machines/dispatch ./reconcile/internal/machines/streams ./reconcile/host/commands ./reconcile/host/services \
 	./reconcile/host/internal/runner
 
 .PHONY: help

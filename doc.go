@@ -1,6 +1,31 @@
 // Package mesh is a guide to this repository; nothing imports it. It follows one commit from git push until a node runs it.
 // Each stage lists its functions in order, with their directories. A test checks that they exist and are in use.
 //
+// # Layout
+//
+//	catalogue          watches repositories
+//	builder, registry  build and store artifacts
+//	reconcile          the controller's wiring, and the public API for clients and plugins
+//	reconcile/host     the node agent, which links nothing of the controller
+//	genesis, packages  install, upgrade and recover a mesh
+//	schema             the documents, such as module.json
+//	cmd                each program's main package; cmd/mesh/internal is the CLI
+//	modules            the module.json of each shipped module
+//	internal           shared libraries, which import none of the above but schema
+//
+// The controller is in reconcile/internal. Each group imports only those below it, and its doc.go lists its packages.
+//
+//	observe             status, metrics, the dashboard
+//	workflows           deploy, launch, environments, mesh.json, new keys
+//	machines            logs, exec, bare metal, sandboxes
+//	data                backups, restores, moves, recovery
+//	release             declarations, pushes, rollbacks, jobs
+//	artifacts, network  builds, registries; routes, certificates
+//	model               nodes, assignments, secrets, capacity; reconcile/compose
+//	access, events      operators, roles, approvals, audit; events, webhooks
+//	contract            reconcile/extension, and its private parts
+//	protocol            what the host needs too; reconcile/api and reconcile/command
+//
 // # The life of a commit
 //
 // Seen. The catalogue's leader polls the ref of each repository, or watches its files if it is
@@ -14,26 +39,26 @@
 // Behind. A module is behind when its source tree or build recipe differs from the one that its
 // manifest was built from. This is computed on request and never stored.
 //
-//	reconcile/builds  Builds.loadModules
-//	catalogue         Behind
+//	reconcile/internal/artifacts/builds  Builds.loadModules
+//	catalogue                            Behind
 //
 // Built. "mesh build --behind" stores one job per module, and a reconciler publishes the jobs to
 // the queue that all builders consume. A builder clones the commit, builds and verifies every
 // artifact, and then uploads blobs, images and finally the manifest. It publishes a result; the
 // controller records the first result for each job and updates the module's current manifest.
 //
-//	reconcile/builds  Builds.requestBuilds
-//	reconcile/builds  Builds.publishJob
-//	builder           Worker.runJob
-//	builder           buildRun.runPhases
-//	builder           Worker.publishResult
-//	reconcile/builds  Builds.Record
+//	reconcile/internal/artifacts/builds  Builds.requestBuilds
+//	reconcile/internal/artifacts/builds  Builds.publishJob
+//	builder                              Worker.runJob
+//	builder                              buildRun.runPhases
+//	builder                              Worker.publishResult
+//	reconcile/internal/artifacts/builds  Builds.Record
 //
 // Declared. The controller composes each node's declaration from its assignments. Composition is
 // a pure function, so plan and push compute the same result. Secrets stay sealed to their node.
 //
-//	reconcile/delivery  Delivery.composeNode
-//	reconcile/compose   Compose
+//	reconcile/internal/release/delivery  Delivery.composeNode
+//	reconcile/compose                    Compose
 //
 // Pushed. "mesh push" checks that the declarations still match the plan shown, and starts a release
 // of each changed module. Each step signs and stores a node's next generation, and a reconciler
@@ -41,13 +66,13 @@
 // controller polls, builds and releases one module. Every release has the same order: providers,
 // release jobs, one replica, its soak, and then the others. The doc.go of package releases has each step.
 //
-//	reconcile/delivery                   Delivery.planPush
-//	reconcile/delivery                   Delivery.pushPlans
+//	reconcile/internal/release/delivery  Delivery.planPush
+//	reconcile/internal/release/delivery  Delivery.pushPlans
 //	reconcile/internal/release/releases  service.StartPush
 //	reconcile/internal/release/releases  divide
 //	reconcile/internal/release/releases  runner.advance
-//	reconcile/delivery                   Delivery.SendAll
-//	reconcile/delivery                   Delivery.publishDeclaration
+//	reconcile/internal/release/delivery  Delivery.SendAll
+//	reconcile/internal/release/delivery  Delivery.publishDeclaration
 //
 // Applied. The host verifies the signature, node, epoch and generation, and saves the declaration
 // to disk. It fetches the artifacts, updates each module's resources in order, and rolls back a
@@ -61,7 +86,7 @@
 // Checked. The host's report describes the state it observed, and says whether more requests fail than before.
 // The release then takes its next step, or is rolled back.
 //
-//	reconcile/inventory                  Inventory.handleHostMessage
+//	reconcile/internal/model/inventory   Inventory.handleHostMessage
 //	reconcile/internal/release/releases  wakeOnReport
 //	reconcile/internal/release/releases  runner.checkOutcome
 //
@@ -91,21 +116,9 @@
 //   - A released migration is never edited. Its checksum covers comments too.
 //   - Queries name their columns, and a controller ignores ledger entries that it does not know.
 //
-// # Similar names
+// # Stored names
 //
-//   - host.Host is the node agent. extension.Host runs extensions, and toolchain.Host compiles without a container.
-//   - registry is the OCI client. registries copies and moves registries, and extension.Registry looks up what
-//     extensions registered.
-//   - inventory stores nodes and assignments. nodes publishes health events, and fleet scans for drift.
-//   - compose computes declarations. internal/project/composefile reads Docker Compose files.
-//   - builder is the build worker, and builds is the controller's side of its queue.
-//   - placement is the scheduling algorithm, and capacity books its results.
-//   - command is the protocol for logs, exec and restart. dispatch sends commands, and host/commands runs them.
-//   - builder/archive packs artifacts, and backup/archive is the backup format.
-//   - builder/engine is the builder's Docker client, and host/engine is the host's.
-//   - quorum approves batches. It is unrelated to consensus and to RabbitMQ's quorum queues.
-//
-// Some extensions have a name other than their package's: glance is internal/observe/status, node-controllers is nodes,
-// ingress is internal/network/routing, commands is dispatch, tunnels is internal/network/streams, and data-backups is
-// internal/data/appbackup.
+// Some extensions have a name other than their package's, because migrations are stored under it: glance is status, node-controllers
+// is nodehealth, fleet is drift, quorum is approvals, ingress is routing, commands is dispatch, tunnels is streams, and data-backups
+// is appbackup.
 package mesh

@@ -44,7 +44,7 @@
 // [Worker] consumes one job at a time and acknowledges it only after the broker has confirmed the result. A lost
 // connection or the broker's consumer timeout causes a redelivery. Aborting the build then would make long builds
 // impossible, so it continues for a minute. If the same job comes back, it adopts the running build; otherwise the
-// build stops without a result. The delivery limit of three still applies. Package reconcile/builds explains
+// build stops without a result. The delivery limit of three still applies. Package reconcile/internal/artifacts/builds explains
 // cancellation, and how jobs reach a suitable builder.
 //
 // # Toolchain and base images

@@ -16,8 +16,8 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/images"
 	"github.com/mesh-control/mesh/genesis/internal/plugins"
 	"github.com/mesh-control/mesh/genesis/internal/source"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -158,13 +158,7 @@ func (in *installSteps) storePlugins(ctx context.Context, set plugins.Set) error
 		return err
 	}
 	err = in.InControllerDatabase(ctx, func(tx pgx.Tx) error {
-		backups := backup.New(backup.Config{Key: in.Keys.Declaration})
-		installation, err := backups.Installation(ctx, tx)
-		if err != nil {
-			return err
-		}
-		installation.Files[plugins.File] = text
-		return backups.ReplaceInstallation(ctx, tx, installation)
+		return reconcile.StoreInstallationFile(ctx, tx, in.Keys.Declaration, plugins.File, text)
 	})
 	if err != nil {
 		return fmt.Errorf("store the plugins for backups: %w", err)

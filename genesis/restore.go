@@ -11,19 +11,19 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/restore"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // Restorer restores a mesh on a bare machine. It needs only a backup and its key.
 type Restorer struct {
 	Installer // the backup supplies Installer.Mesh, Installer.Node and the default Installer.Address
 	File      string
-	Key       archive.Key
+	Key       backupfile.Key
 	// OtherKeys are tried after Key. If the recovery key was replaced and the target was not, earlier releases wrote backups that
 	// need both.
-	OtherKeys []archive.Key
+	OtherKeys []backupfile.Key
 	// Plugins configures how the data of controller plugins is restored. It is needed only if the backup
 	// lacks a plugin's database migrations.
 	Plugins reconcile.PluginOptions
@@ -79,7 +79,7 @@ func (r *Restorer) RunStage(ctx context.Context, request io.Reader, response io.
 	if !slices.Contains([]recovery.Stage{recovery.StagePlan, recovery.StageStart, recovery.StageFinish}, stage.Stage) {
 		return fmt.Errorf("mesh setup has requested the unknown stage %q: use the CLI of this release", stage.Stage)
 	}
-	key, err := archive.ReadKey(strings.NewReader(stage.Key))
+	key, err := backupfile.ReadKey(strings.NewReader(stage.Key))
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 )
 
 // checkRestoreOfOmittedModules replaces the mesh in dir from a backup like those of earlier releases. It lists the
@@ -40,17 +40,17 @@ func (s *shell) omitControlPlane(from, to string) {
 	}
 	keyText, err := os.ReadFile(filepath.Join(s.work, "recovery.key"))
 	check(err)
-	key, err := archive.ReadKey(bytes.NewReader(keyText))
+	key, err := backupfile.ReadKey(bytes.NewReader(keyText))
 	check(err)
 	file, err := os.Open(filepath.Join(s.work, from))
 	check(err)
 	defer file.Close()
-	r, err := archive.Open(file, key)
+	r, err := backupfile.Open(file, key)
 	check(err)
 	defer r.Close()
 	summary, err := r.ReadSummary()
 	check(err)
-	summary.Held = slices.DeleteFunc(summary.Held, func(m archive.Module) bool {
+	summary.Held = slices.DeleteFunc(summary.Held, func(m backupfile.Module) bool {
 		switch m.Module {
 		case "controller":
 			m.Digest = "sha256:" + strings.Repeat("0", 64) // not among the artifacts
@@ -63,9 +63,9 @@ func (s *shell) omitControlPlane(from, to string) {
 		return true
 	})
 	var copied bytes.Buffer
-	w, err := archive.Create(&copied, key.Recipient(), summary.Made)
+	w, err := backupfile.Create(&copied, key.Recipient(), summary.Made)
 	check(err)
-	check(w.AddJSON(archive.SummaryName, summary))
+	check(w.AddJSON(backupfile.SummaryName, summary))
 	for name, size, err := r.Next(); !errors.Is(err, io.EOF); name, size, err = r.Next() {
 		check(err)
 		check(w.Add(name, size, r))

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 )
 
 func TestRestoreRefusesAnUnusableSourceWithoutWriting(t *testing.T) {
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/genesis"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/test/testenv"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // shell runs operator commands in a temporary directory, with this checkout's binaries. A wrapper passes the
@@ -260,7 +260,7 @@ func (s *shell) checkInvalidRestores(dir string) {
 			s.t.Fatal(err)
 		}
 	}
-	wrong, err := archive.NewKey()
+	wrong, err := backupfile.NewKey()
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
@@ -55,7 +55,7 @@ func TestLongRestoreWithAndWithoutImages(t *testing.T) {
 			store := registrytest.Start(t)
 			client = store.Client(t)
 			url, summary := loadIntoNewDatabase(t, file.Bytes(), key)
-			entries, err := archive.Open(&file, key)
+			entries, err := backupfile.Open(&file, key)
 			check(err)
 			defer entries.Close()
 			check(backup.Artifacts(t.Context(), entries, client, func(r io.Reader) (func() (io.ReadCloser, error), error) {

@@ -16,24 +16,24 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/host"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/artifacts/registries"
+	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
-	"github.com/mesh-control/mesh/reconcile/registries"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // enableBackups configures backups and returns the recovery key.
-func (m *mesh) enableBackups() archive.Key {
+func (m *mesh) enableBackups() backupfile.Key {
 	m.t.Helper()
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -72,15 +72,15 @@ func (m *mesh) streamBackup(write api.File) []byte {
 }
 
 // loadIntoNewDatabase loads a backup into a new database and returns its URL.
-func loadIntoNewDatabase(t *testing.T, file []byte, key archive.Key) (string, archive.Summary) {
+func loadIntoNewDatabase(t *testing.T, file []byte, key backupfile.Key) (string, backupfile.Summary) {
 	t.Helper()
-	summary, err := archive.Verify(bytes.NewReader(file), key)
+	summary, err := backupfile.Verify(bytes.NewReader(file), key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	url := testenv.Database(t)
 	for range 2 { // the second load simulates a retry after an interruption
-		entries, err := archive.Open(bytes.NewReader(file), key)
+		entries, err := backupfile.Open(bytes.NewReader(file), key)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -240,8 +240,8 @@ func TestBackupForATargetHasTheIDAndTimeOfItsRun(t *testing.T) {
 		write, err := writer.PrepareFor(t.Context(), m.Host.Context(), run, key.Recipient())
 		failOn(t, err)
 		var file bytes.Buffer
-		failOn(t, archive.Join(&file, bytes.NewReader(m.streamBackup(write)), key))
-		contents, err := archive.Inspect(&file, key)
+		failOn(t, backupfile.Join(&file, bytes.NewReader(m.streamBackup(write)), key))
+		contents, err := backupfile.Inspect(&file, key)
 		failOn(t, err)
 		if got := contents.Summary; got.ID != run.ID || !got.Made.Equal(run.Started) {
 			t.Errorf("backup = %s of %s, want %s of %s", got.ID, got.Made, run.ID, run.Started)
@@ -260,7 +260,7 @@ func TestRestoreFromAFileGrantsNoApplicationADatabase(t *testing.T) {
 	m.Stop()
 
 	url, summary := loadIntoNewDatabase(t, file, key)
-	summary.Held = append(summary.Held, archive.Module{Module: "postgres"}) // as on a first node, where it also stores the mesh's data
+	summary.Held = append(summary.Held, backupfile.Module{Module: "postgres"}) // as on a first node, where it also stores the mesh's data
 	in := reconcile.ResumeInput{
 		Config: m.Config, Backup: summary, Epoch: reconcile.NextEpoch(summary, time.Now()), Address: "10.0.0.9",
 		Registry: inventory.Registry{URL: "https://10.0.0.9:5000", CA: "-----BEGIN CERTIFICATE-----", Fingerprint: "sha256:aa"},

@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/observe/monitoring"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // certificateTimeout limits the time to fetch a server's certificate. A server that times out is skipped,

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -17,49 +18,49 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/audit"
-	"github.com/mesh-control/mesh/reconcile/auditsinks"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/builds"
-	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/delivery"
-	"github.com/mesh-control/mesh/reconcile/dispatch"
-	"github.com/mesh-control/mesh/reconcile/events"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/fleet"
-	"github.com/mesh-control/mesh/reconcile/history"
-	"github.com/mesh-control/mesh/reconcile/iam"
-	"github.com/mesh-control/mesh/reconcile/internal/access/departure"
-	"github.com/mesh-control/mesh/reconcile/internal/access/exposure"
-	"github.com/mesh-control/mesh/reconcile/internal/access/grantreview"
-	"github.com/mesh-control/mesh/reconcile/internal/access/keychange"
+	"github.com/mesh-control/mesh/reconcile/internal/access/approvals"
+	"github.com/mesh-control/mesh/reconcile/internal/access/audit"
+	"github.com/mesh-control/mesh/reconcile/internal/access/auditsinks"
+	"github.com/mesh-control/mesh/reconcile/internal/access/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/access/signin"
+	"github.com/mesh-control/mesh/reconcile/internal/access/tenancy"
+	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
+	"github.com/mesh-control/mesh/reconcile/internal/artifacts/registries"
+	"github.com/mesh-control/mesh/reconcile/internal/artifacts/retention"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup"
+	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
+	"github.com/mesh-control/mesh/reconcile/internal/events/events"
+	"github.com/mesh-control/mesh/reconcile/internal/events/history"
 	"github.com/mesh-control/mesh/reconcile/internal/machines/baremetal"
 	"github.com/mesh-control/mesh/reconcile/internal/machines/controlplane"
+	"github.com/mesh-control/mesh/reconcile/internal/machines/dispatch"
 	"github.com/mesh-control/mesh/reconcile/internal/machines/sandboxes"
+	"github.com/mesh-control/mesh/reconcile/internal/machines/streams"
+	"github.com/mesh-control/mesh/reconcile/internal/model/capacity"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
 	"github.com/mesh-control/mesh/reconcile/internal/network/endpoints"
+	"github.com/mesh-control/mesh/reconcile/internal/network/exposure"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
-	"github.com/mesh-control/mesh/reconcile/internal/network/streams"
 	"github.com/mesh-control/mesh/reconcile/internal/observe/dashboard"
+	"github.com/mesh-control/mesh/reconcile/internal/observe/drift"
 	"github.com/mesh-control/mesh/reconcile/internal/observe/monitoring"
 	"github.com/mesh-control/mesh/reconcile/internal/observe/status"
-	"github.com/mesh-control/mesh/reconcile/internal/release/environments"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
-	"github.com/mesh-control/mesh/reconcile/internal/release/operations"
-	"github.com/mesh-control/mesh/reconcile/internal/release/refplan"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/release/removal"
+	"github.com/mesh-control/mesh/reconcile/internal/release/rollout"
 	"github.com/mesh-control/mesh/reconcile/internal/release/window"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
-	"github.com/mesh-control/mesh/reconcile/quorum"
-	"github.com/mesh-control/mesh/reconcile/registries"
-	"github.com/mesh-control/mesh/reconcile/retention"
-	"github.com/mesh-control/mesh/reconcile/rollout"
-	"github.com/mesh-control/mesh/reconcile/state"
-	"github.com/mesh-control/mesh/reconcile/tenancy"
+	"github.com/mesh-control/mesh/reconcile/internal/workflows/departure"
+	"github.com/mesh-control/mesh/reconcile/internal/workflows/environments"
+	"github.com/mesh-control/mesh/reconcile/internal/workflows/grantreview"
+	"github.com/mesh-control/mesh/reconcile/internal/workflows/keychange"
+	"github.com/mesh-control/mesh/reconcile/internal/workflows/operations"
+	"github.com/mesh-control/mesh/reconcile/internal/workflows/refplan"
+	"github.com/mesh-control/mesh/reconcile/internal/workflows/state"
 )
 
 // Controller is one controller process.
@@ -160,7 +161,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	// Order matters: an extension may read data written by those before it. Keep this order in sync with
 	// docs/development/plugins.md.
 	builtIn := []extension.Extension{
-		nodes.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.ExtensionWith(operations.DescribeTenant), quorum.Extension(config.Approvals),
+		nodehealth.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.ExtensionWith(operations.DescribeTenant), approvals.Extension(config.Approvals),
 		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.ExtensionWith(departure.Revoker{}),
 		registriesExt.Extension(), statusExt,
 		certificatesExtension(config), c.endpoints.Extension(), inventory.NetworkExtension(), inventoryExt.PortsExtension(),
@@ -183,7 +184,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	return extension.New(extension.Config{
 		Store: c.pool, Log: c.log, ID: c.id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
-			events.New(events.Config{}), fleet.New(0), rollout.Extension(), environments.Extension(points), c.monitoring.Extension(),
+			events.New(events.Config{}), drift.New(0), rollout.Extension(), environments.Extension(points), c.monitoring.Extension(),
 			sandboxes.Extension(), baremetal.Extension(), config.loadedPlugins().Extension(),
 			removal.Extension(), operations.Extension(points, buildsExt), exposure.Extension(), c.signIn.Extension(),
 			departure.Extension(), grantreview.Extension(), window.Extension(func() []store.Migration { return c.Host.Migrations() }),
@@ -278,4 +279,14 @@ func (c *Controller) Close() {
 	c.bus.Close()
 	c.declaring.Wait()
 	c.pool.Close()
+}
+
+// withLoopback adds loopback to the addresses of a pinned management API on the controller's own node. An operator can
+// then move that port to loopback without replacing the credential.
+func withLoopback(admin bus.Admin, nodeAddress string) bus.Admin {
+	u, err := url.Parse(admin.URL)
+	if err == nil && u.Scheme == "https" && u.Port() != "" && len(admin.Fingerprints) > 0 && u.Hostname() == nodeAddress && admin.Addresses == "" {
+		admin.Addresses = net.JoinHostPort("127.0.0.1", u.Port())
+	}
+	return admin
 }

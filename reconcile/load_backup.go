@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/catalogue"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/store"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -45,7 +45,7 @@ func Migrate(ctx context.Context, pool *store.Pool) error {
 // CheckMigrations returns an error if this Mesh release cannot recreate a backup's tables. That happens if a
 // newer release wrote the backup, or if the SQL of a plugin migration is missing. [PluginOptions] can supply
 // the missing SQL.
-func CheckMigrations(summary archive.Summary) error {
+func CheckMigrations(summary backupfile.Summary) error {
 	known, err := knownMigrations()
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func CheckMigrations(summary archive.Summary) error {
 // migrationsAtBackup returns the migrations that the backed-up database had applied, keyed by database
 // schema. They are in the order that a new controller would apply them: built-in migrations first, then
 // plugin migrations.
-func migrationsAtBackup(known map[string][]store.Migration, summary archive.Summary) (map[string][]store.Migration, error) {
+func migrationsAtBackup(known map[string][]store.Migration, summary backupfile.Summary) (map[string][]store.Migration, error) {
 	atBackup := map[string][]store.Migration{}
 	var pluginMigrations []string
 	for _, schema := range slices.Sorted(maps.Keys(summary.Migrations)) {
@@ -98,7 +98,7 @@ type Databases struct{ Controller, Catalogue, Superuser string }
 // LoadBackup restores the database from a backup. It recreates the PostgreSQL schemas at the backup's
 // migration version, calls load in a transaction to fill the tables, and then applies newer migrations. It is
 // safe to rerun as long as the database is not in use yet.
-func LoadBackup(ctx context.Context, databases Databases, summary archive.Summary, load func(context.Context, pgx.Tx) error) error {
+func LoadBackup(ctx context.Context, databases Databases, summary backupfile.Summary, load func(context.Context, pgx.Tx) error) error {
 	known, err := knownMigrations()
 	if err != nil {
 		return err

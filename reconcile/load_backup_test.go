@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 )
 
 func TestCheckMigrationsRejectsNewerBackup(t *testing.T) {
@@ -13,7 +13,7 @@ func TestCheckMigrationsRejectsNewerBackup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	summary := archive.Summary{Version: "v9", Migrations: map[string][]string{}}
+	summary := backupfile.Summary{Version: "v9", Migrations: map[string][]string{}}
 	for schema, migrations := range known {
 		for _, m := range migrations {
 			summary.Migrations[schema] = append(summary.Migrations[schema], m.Name)

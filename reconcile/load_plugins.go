@@ -14,10 +14,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/store"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
 )
 
 // PluginOptions controls how plugin tables are restored. It is needed when a backup lists a plugin's
@@ -37,7 +37,7 @@ type PluginOptions struct {
 // Apply applies the plugin options to a copy of a backup's summary. For each plugin in o.Discard, it removes
 // the plugin's migrations. For each plugin in o.Migrations, it loads the migration SQL from the directory
 // listed there. Pass the result to [CheckMigrations] and [LoadBackup].
-func (o PluginOptions) Apply(summary archive.Summary) (archive.Summary, error) {
+func (o PluginOptions) Apply(summary backupfile.Summary) (backupfile.Summary, error) {
 	if err := o.checkPluginNames(summary); err != nil {
 		return summary, err
 	}
@@ -73,7 +73,7 @@ func (o PluginOptions) Apply(summary archive.Summary) (archive.Summary, error) {
 // checkPluginNames checks that the options name only plugins that are in the backup. Built-in extensions do
 // not count as plugins. If they did, naming one would bypass the check that rejects backups from a newer Mesh
 // release.
-func (o PluginOptions) checkPluginNames(summary archive.Summary) error {
+func (o PluginOptions) checkPluginNames(summary backupfile.Summary) error {
 	known, err := knownMigrations()
 	if err != nil {
 		return err
@@ -111,7 +111,7 @@ func goFuncMigrationChecksum(name string) string { return store.Migration{Name: 
 
 // pluginMigrationFromBackup reconstructs a plugin's database migration from the SQL stored in the backup. The
 // checksum matches the original's, so the restored controller recognises the migration as already applied.
-func pluginMigrationFromBackup(summary archive.Summary, name string) (store.Migration, error) {
+func pluginMigrationFromBackup(summary backupfile.Summary, name string) (store.Migration, error) {
 	script, ok := summary.PluginSQL[name]
 	if !ok {
 		return store.Migration{}, fmt.Errorf("the backup does not contain the SQL of migration %[1]s: if %[2]s is a plugin, "+
@@ -130,7 +130,7 @@ func pluginMigrationFromBackup(summary archive.Summary, name string) (store.Migr
 
 // recordPluginSQL stores the plugin migration SQL used by this restore. Later backups then include it and can
 // be restored without [PluginOptions].
-func recordPluginSQL(ctx context.Context, tx pgx.Tx, summary archive.Summary) error {
+func recordPluginSQL(ctx context.Context, tx pgx.Tx, summary backupfile.Summary) error {
 	for name, script := range summary.PluginSQL {
 		if err := backup.RecordPluginSQL(ctx, tx, name, script); err != nil {
 			return err

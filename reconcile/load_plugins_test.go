@@ -12,10 +12,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
 )
 
 // shopSQL is the migration of the test plugin "shop". It creates its own schema, a sequence, cyclic foreign
@@ -47,7 +47,7 @@ func newShopTestPlugin(extraMigrations ...extension.Migration) []extension.Exten
 // pluginTestMesh is a mesh with the shop plugin and its data.
 type pluginTestMesh struct {
 	*mesh
-	key archive.Key
+	key backupfile.Key
 }
 
 func newPluginTestMesh(t *testing.T) pluginTestMesh {
@@ -77,18 +77,20 @@ func (m pluginTestMesh) restartWith(plugins []extension.Extension) {
 	m.Start()
 }
 
-func (m pluginTestMesh) takeBackup() ([]byte, archive.Summary) {
+func (m pluginTestMesh) takeBackup() ([]byte, backupfile.Summary) {
 	file := m.writeBackup()
-	summary, err := archive.Verify(bytes.NewReader(file), m.key)
+	summary, err := backupfile.Verify(bytes.NewReader(file), m.key)
 	m.requireNoError(err)
 	return file, summary
 }
 
 // restoreInPlace stops the controller and loads a backup over its existing database. This simulates retrying
 // an interrupted restore.
-func (m pluginTestMesh) restoreInPlace(file []byte, from archive.Summary, load func(context.Context, pgx.Tx, *archive.Reader) error) error {
+func (m pluginTestMesh) restoreInPlace(
+	file []byte, from backupfile.Summary, load func(context.Context, pgx.Tx, *backupfile.Reader) error,
+) error {
 	m.Stop()
-	entries, err := archive.Open(bytes.NewReader(file), m.key)
+	entries, err := backupfile.Open(bytes.NewReader(file), m.key)
 	m.requireNoError(err)
 	defer entries.Close()
 	url := m.Config.Database
@@ -147,7 +149,7 @@ func TestLongRestoreTakesMissingPluginSQLFromDirectory(t *testing.T) {
 
 	dir := t.TempDir()
 	options := reconcile.PluginOptions{Migrations: map[string]string{"shop": dir}}
-	applyWithFile := func(name, text string) (archive.Summary, error) {
+	applyWithFile := func(name, text string) (backupfile.Summary, error) {
 		m.requireNoError(os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 		return options.Apply(summary)
 	}
@@ -179,7 +181,7 @@ func TestRestoreDiscardsPluginOnRequest(t *testing.T) {
 	}
 	summary, err := reconcile.PluginOptions{Discard: []string{"shop"}}.Apply(summary)
 	m.requireNoError(err)
-	m.requireNoError(m.restoreInPlace(file, summary, func(ctx context.Context, tx pgx.Tx, entries *archive.Reader) error {
+	m.requireNoError(m.restoreInPlace(file, summary, func(ctx context.Context, tx pgx.Tx, entries *backupfile.Reader) error {
 		skipped, err := backup.LoadExisting(ctx, tx, entries)
 		if len(skipped) != 5 {
 			t.Errorf("skipped = %v, want the plugin's four tables and its sequence", skipped)

@@ -18,16 +18,16 @@ import (
 
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/newkeys"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -383,13 +383,13 @@ UPDATE mesh.node_health SET resumed_at = NULL, heard = mesh.mesh_now() - CASE no
 		if err != nil {
 			return err
 		}
-		if lost, err := nodes.Lost(t.Context(), tx); err != nil || len(lost) > 0 {
+		if lost, err := nodehealth.Lost(t.Context(), tx); err != nil || len(lost) > 0 {
 			t.Errorf("lost nodes = %q (%v), want none", lost, err)
 		}
 		if _, err := tx.Exec(t.Context(), `UPDATE mesh.nodes SET awaits_rejoin = false`); err != nil {
 			return err
 		}
-		if lost, err := nodes.Lost(t.Context(), tx); err != nil || !slices.Equal(lost, []string{"n2"}) {
+		if lost, err := nodehealth.Lost(t.Context(), tx); err != nil || !slices.Equal(lost, []string{"n2"}) {
 			t.Errorf("lost nodes without new keys = %q (%v), want n2", lost, err)
 		}
 		return nil
@@ -412,7 +412,7 @@ func TestNewKeysChangeNothingWhenRefused(t *testing.T) {
 	wantRefusal(newkeys.BackupKey{}, "needs a new one")
 	wantRefusal(newkeys.BackupKey{Recipient: leaked.Recipient()}, "needs a new one")
 
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/test/golden"
-	"github.com/mesh-control/mesh/reconcile/internal/apidoc"
+	"github.com/mesh-control/mesh/reconcile/internal/contract/apidoc"
 )
 
 // enums gives the values of each enumerated field. An entry that names a constant stands for every value in its

@@ -19,13 +19,13 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/audit"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/events"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	drift "github.com/mesh-control/mesh/reconcile/fleet"
+	"github.com/mesh-control/mesh/reconcile/internal/access/audit"
+	"github.com/mesh-control/mesh/reconcile/internal/events/events"
+	drift "github.com/mesh-control/mesh/reconcile/internal/observe/drift"
+	"github.com/mesh-control/mesh/reconcile/internal/release/rollout"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
-	"github.com/mesh-control/mesh/reconcile/rollout"
 	"github.com/mesh-control/mesh/schema"
 )
 

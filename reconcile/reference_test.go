@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/golden"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/access/iam"
 )
 
 // operation is a method as /api/openapi.json describes it.

@@ -16,15 +16,15 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/test/released"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
-	"github.com/mesh-control/mesh/reconcile/delivery"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -97,13 +97,13 @@ func TestDatabaseOfEachReleaseKeepsItsRestorePoints(t *testing.T) {
 func openReleasedDatabase(t *testing.T, data released.Data) *mesh {
 	t.Helper()
 	ctx := t.Context()
-	key, err := archive.ReadKeyFile(data.Path(released.KeyFile), nil)
+	key, err := backupfile.ReadKeyFile(data.Path(released.KeyFile), nil)
 	failOn(t, err)
 	file := data.Read(t, released.BackupFile)
-	contents, err := archive.Inspect(bytes.NewReader(file), key)
+	contents, err := backupfile.Inspect(bytes.NewReader(file), key)
 	failOn(t, err)
 	failOn(t, contents.Check())
-	entries, err := archive.Open(bytes.NewReader(file), key)
+	entries, err := backupfile.Open(bytes.NewReader(file), key)
 	failOn(t, err)
 	defer entries.Close()
 

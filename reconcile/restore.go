@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"crypto/ed25519"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,25 +11,25 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/internal/work"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
-	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup"
-	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/work"
+	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // ResumeInput describes a backup and the machine that it is being restored on.
 type ResumeInput struct {
 	Config     Config
-	Backup     archive.Summary
+	Backup     backupfile.Summary
 	Epoch      int64  // the new epoch
 	Address    string // new address of the control-plane node
 	Foundation []schema.Resource
@@ -136,11 +137,11 @@ func (in ResumeInput) selectControlPlaneVersions(ctx context.Context, tx pgx.Tx)
 }
 
 // backupWithBuilt also counts the installer's builds as held, so that a recovery does not send the node their earlier versions.
-func (in ResumeInput) backupWithBuilt() archive.Summary {
+func (in ResumeInput) backupWithBuilt() backupfile.Summary {
 	summary := in.Backup
 	summary.Held = slices.Clone(summary.Held)
 	for _, result := range in.Built {
-		summary.Held = append(summary.Held, archive.Module{Module: result.Module, Digest: result.Digest})
+		summary.Held = append(summary.Held, backupfile.Module{Module: result.Module, Digest: result.Digest})
 	}
 	return summary
 }
@@ -228,7 +229,7 @@ func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.
 		return out, err
 	}
 	inBackup := func(module string) bool {
-		return module == compose.FoundationModule || slices.ContainsFunc(in.Backup.Held, func(m archive.Module) bool { return m.Module == module })
+		return module == compose.FoundationModule || slices.ContainsFunc(in.Backup.Held, func(m backupfile.Module) bool { return m.Module == module })
 	}
 	for _, b := range blocked {
 		if inBackup(b.Module) {
@@ -272,4 +273,44 @@ func filterModules(declaration schema.Declaration, keep func(module string) bool
 
 // NextEpoch returns the epoch for a restored mesh, which must exceed all earlier epochs. Adding 1 to the
 // backup's epoch is not enough if the same backup is restored twice, so NextEpoch also uses the Unix time.
-func NextEpoch(from archive.Summary, now time.Time) int64 { return max(from.Epoch+1, now.Unix()) }
+func NextEpoch(from backupfile.Summary, now time.Time) int64 { return max(from.Epoch+1, now.Unix()) }
+
+// AdoptBuilds records builds that the installer ran for a restored mesh as their modules' current manifests. It is
+// idempotent.
+func AdoptBuilds(ctx context.Context, config Config, results []schema.Result) error {
+	return adoptBuilds(ctx, config, adoptedBy, nil, results)
+}
+
+// UpgradeBuilder is the builder's name in the results for [AdoptUpgradeBuilds]. It differs from that of an installation,
+// whose builds retention never deletes.
+const UpgradeBuilder = "genesis-upgrade"
+
+// AdoptUpgradeBuilds is like [AdoptBuilds] for an upgrade. signingKey verifies the provenance of these results only.
+//
+// It writes to the database, because the running controller is of an earlier release, and because no API caller may
+// supply a build's result.
+func AdoptUpgradeBuilds(ctx context.Context, config Config, signingKey ed25519.PublicKey, results []schema.Result) error {
+	return adoptBuilds(ctx, config, UpgradeBuilder, signingKey, results)
+}
+
+func adoptBuilds(ctx context.Context, config Config, requestedBy string, signingKey ed25519.PublicKey, results []schema.Result) error {
+	err := withPool(ctx, config.Database, func(ctx context.Context, pool *store.Pool) error {
+		return runInstallerTransaction(ctx, config, pool, func(c *extension.Context, tx pgx.Tx) error {
+			for _, result := range results {
+				if err := builds.Adopt(ctx, tx, requestedBy, result); err != nil {
+					return err
+				}
+			}
+			if signingKey != nil {
+				if err := builds.AdoptSigningKey(ctx, tx, requestedBy, signingKey); err != nil {
+					return err
+				}
+			}
+			return inventory.InvalidateAll(ctx, c, tx)
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("record the installer's builds: %w", err)
+	}
+	return nil
+}

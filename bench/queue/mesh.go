@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/store"
-	"github.com/mesh-control/mesh/reconcile/work"
+	"github.com/mesh-control/mesh/internal/work"
 )
 
 // meshQueue adapts Mesh's work queue. The sender and the worker each have their own queue and pool, as they

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mesh-control/mesh/genesis"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 )
 
 func restoreCommand() *cobra.Command {
@@ -49,9 +49,9 @@ func restoreCommand() *cobra.Command {
 			if r.NewKeys != nil && r.NewKeys.KeyFile == "" {
 				return errors.New("--new-keys also replaces the recovery key: name a file for the new one with --new-key-file")
 			}
-			var keys []archive.Key
+			var keys []backupfile.Key
 			for _, name := range keyFiles {
-				key, err := archive.ReadKeyFile(name, cmd.InOrStdin())
+				key, err := backupfile.ReadKeyFile(name, cmd.InOrStdin())
 				if err != nil {
 					return err
 				}

@@ -64,7 +64,8 @@ func TestLongSystemdStartsTheEngineOfARehearsalOnlyBehindTheBlock(t *testing.T) 
 		host.Config{Mesh: "test", Node: "n1", Address: "192.0.2.1", DeclarationKey: public}))
 	const engine = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'nft list ruleset >/run/rules'\n[Install]\nWantedBy=multi-user.target\n"
 	check(t, os.WriteFile(filepath.Join(m.state, "docker.service"), []byte(engine), 0o600))
-	m.run("cd /var/lib/mesh/host && touch isolated && cp docker.service /etc/systemd/system && systemctl enable docker && /opt/mesh-host run --detach")
+	m.run("cd /var/lib/mesh/host && touch isolated && cp docker.service /etc/systemd/system && " +
+		"systemctl enable docker && /opt/mesh-host run --detach")
 	m.waitForOutput("ls /etc/systemd/system/docker.service.requires", "mesh-firewall")
 	m.run("/opt/mesh-host firewall --open") // concerns only the internal ports
 

@@ -1,6 +1,6 @@
-// Command mesh-netboot runs in a shipped module. Package internal/programs/netboot has its code and design.
+// Command mesh-netboot runs in a shipped module. Package cmd/mesh-netboot/internal/netboot has its code and design.
 package main
 
-import "github.com/mesh-control/mesh/internal/programs/netboot"
+import "github.com/mesh-control/mesh/cmd/mesh-netboot/internal/netboot"
 
 func main() { netboot.Main() }

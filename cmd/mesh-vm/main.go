@@ -1,8 +1,8 @@
 //go:build linux
 
-// Command mesh-vm runs in a shipped module. Package internal/programs/vm has its code and design.
+// Command mesh-vm runs in a shipped module. Package cmd/mesh-vm/internal/vm has its code and design.
 package main
 
-import "github.com/mesh-control/mesh/internal/programs/vm"
+import "github.com/mesh-control/mesh/cmd/mesh-vm/internal/vm"
 
 func main() { vm.Main() }

@@ -13,13 +13,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 func TestBackupTargetNeverSendsTheRecoveryKey(t *testing.T) {
 	t.Parallel()
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestBackupTargetNeverSendsTheRecoveryKey(t *testing.T) {
 
 func TestBackupFetchExplainsRefusedKeyAndTimeout(t *testing.T) {
 	t.Parallel()
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	credentials := filepath.Join(t.TempDir(), "s3.env")
 	if err := errors.Join(err, os.WriteFile(credentials, []byte("AWS_ACCESS_KEY_ID=revoked\nAWS_SECRET_ACCESS_KEY=secret\n"), 0o600)); err != nil {
 		t.Fatal(err)

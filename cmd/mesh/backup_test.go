@@ -10,9 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
@@ -66,7 +66,7 @@ func TestBackupIsWrittenAtomically(t *testing.T) {
 	}
 	o.run("backup", "-o", file).wantExit(exitFailed).wantStderr("first node's installation keys", "mesh-genesis install")
 	m.Transact(func(tx pgx.Tx) error {
-		return backup.KeepInstallation(t.Context(), tx, m.Config.DeclarationKey, backup.Installation{Node: "n1"})
+		return reconcile.StoreInstallation(t.Context(), tx, m.Config.DeclarationKey, reconcile.Installation{Node: "n1"})
 	})
 
 	faults.cut.Store(true)
@@ -109,8 +109,8 @@ func TestBackupIsWrittenAtomically(t *testing.T) {
 	o.runWithInput(t.Context(), other, nil, "backup", "verify", file, "--key-file", "-").wantExit(exitFailed).wantStderr(lacks)
 
 	m.Transact(func(tx pgx.Tx) error {
-		withoutKeys := backup.Installation{Node: "n1", Files: map[string][]byte{archive.PortsFile: []byte("{}")}}
-		return backup.KeepInstallation(t.Context(), tx, m.Config.DeclarationKey, withoutKeys)
+		withoutKeys := reconcile.Installation{Node: "n1", Files: map[string][]byte{backupfile.PortsFile: []byte("{}")}}
+		return reconcile.StoreInstallation(t.Context(), tx, m.Config.DeclarationKey, withoutKeys)
 	})
 	o.run("backup", "-o", file, "-y").wantExit(exitFailed).wantStderr(lacks, "mesh-genesis install")
 	if listed := strings.Count(o.run("backup", "ls").wantExit(exitDone).stdout, " anna "); listed != 3 {

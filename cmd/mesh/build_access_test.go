@@ -15,7 +15,6 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
@@ -141,7 +140,7 @@ func TestUpstreamCheckUsesTheLogin(t *testing.T) {
 	defer outside.Close()
 	host, store := strings.TrimPrefix(outside.URL, "http://"), registrytest.Start(t)
 	m := newMesh(t, func(c *reconcile.Config) { c.RegistryKey, c.UpstreamInterval = store.Key, time.Second })
-	m.Uses(inventory.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
+	m.Uses(reconcile.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
 	m.runWithInput(t.Context(), "token", nil, "registry", "login", host, "--user", "ci").wantExit(exitDone)
 	m.Source("web", "1")
 	m.Hold(builtResult("web", "1", func(manifest *schema.Manifest) {

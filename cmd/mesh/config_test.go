@@ -8,11 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -131,7 +128,7 @@ func TestConfigRefusesAVariableThatAlsoDecidesTheBuild(t *testing.T) {
 		})
 		result.Variables = variables
 		m.Hold(result)
-		m.Transact(func(tx pgx.Tx) error { return inventory.RecordImageFacts(t.Context(), tx, result) })
+		m.RecordImageFacts(result)
 	}
 	build("1")
 	m.run("config", "set", "stack", "TAG=1").wantExit(exitDone)

@@ -10,7 +10,6 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/operations"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
@@ -226,7 +225,7 @@ func TestDeployRefusesContradictoryFlags(t *testing.T) {
 
 func TestDeployHintRepeatsTheRequest(t *testing.T) {
 	t.Parallel()
-	plan := api.ReleasePlan{Module: "shop", Blocked: []api.Blocked{{Reason: delivery.RolledBack, Remedy: "mesh deploy shop --retry"}}}
+	plan := api.ReleasePlan{Module: "shop", Blocked: []api.Blocked{{Reason: "RolledBack", Remedy: "mesh deploy shop --retry"}}}
 	o := scriptedController(t,
 		respond(api.ConfigChange, api.Config{}), respond(api.OperationDeploy, api.Operation{State: api.OperationFailed, Plan: &plan, Error: plan.Refusal()}))
 	o.run("config", "set", "shop", "A=b", "--deploy", "-y").wantExit(exitBlocked).wantStderr("mesh deploy shop --keep-build --retry\n")

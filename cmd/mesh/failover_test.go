@@ -13,10 +13,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -61,8 +61,8 @@ func TestLongJoinedHostFollowsChangedAddresses(t *testing.T) {
 	host.run("join", token.String()).wantExit(0)
 
 	// The registry in use is dead, and only the one that shares its storage responds.
-	j.Uses(inventory.Registry{URL: "https://" + testenv.Blackhole(t), Fingerprint: "sha256:00"})
-	j.Uses(inventory.Registry{Node: "n2", URL: j.store.URL, Fingerprint: j.store.Fingerprint})
+	j.Uses(reconcile.Registry{URL: "https://" + testenv.Blackhole(t), Fingerprint: "sha256:00"})
+	j.Uses(reconcile.Registry{Node: "n2", URL: j.store.URL, Fingerprint: j.store.Fingerprint})
 	broker := schema.Broker{Addresses: j.Broker.Host, CA: j.Broker.CA}
 	_, err = api.EndpointsSet.Do(t.Context(), j.Mesh, api.EndpointsSetIn{Broker: &broker})
 	if problem := (*api.Error)(nil); !errors.As(err, &problem) || problem.Code != api.CodeInvalidInput {
@@ -84,7 +84,7 @@ func TestLongJoinedHostFollowsChangedAddresses(t *testing.T) {
 
 	// Removing the dead registry makes the other one the registry in use.
 	reconciletest.Do(j.Mesh, api.EndpointsSet, api.EndpointsSetIn{Registries: &[]string{"n2"}})
-	if used, err := inventory.RegistryInUse(t.Context(), j.Pool); err != nil || used.Node != "n2" {
-		t.Errorf("registry in use = %+v, %v; want that of n2", used, err)
+	if used := j.RegistryInUse(); used.Node != "n2" {
+		t.Errorf("registry in use = %+v, want that of n2", used)
 	}
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
@@ -50,7 +49,7 @@ func newJoinableMesh(t testing.TB, host string) *joinableMesh {
 		c.RegistryKey = j.store.Key
 		c.StreamRecheckInterval = 200 * time.Millisecond
 	})
-	m.Uses(inventory.Registry{URL: "https://" + j.store.Addresses[1], CA: j.store.CA, Fingerprint: j.store.Fingerprint})
+	m.Uses(reconcile.Registry{URL: "https://" + j.store.Addresses[1], CA: j.store.CA, Fingerprint: j.store.Fingerprint})
 	j.mesh = &mesh{m, endpoint.serve(j.dropJoinResponses(m.Handler()))}
 	m.Transact(func(tx pgx.Tx) error { return extension.PutOperator(t.Context(), tx, "anna", j.file.Token) })
 	return j

@@ -17,7 +17,6 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
@@ -28,7 +27,7 @@ func newMeasuredMesh(t *testing.T) *mesh {
 	m := reconciletest.Seeded(t, 3, 2, func(c *reconcile.Config) {
 		c.Certificate, c.Key, c.MetricsAuth = endpoint.certificate, endpoint.key, true
 	})
-	m.Uses(inventory.Registry{URL: fmt.Sprintf("https://127.0.0.1:%d", testenv.FreePort(t))}) // a scrape connects to it
+	m.Uses(reconcile.Registry{URL: fmt.Sprintf("https://127.0.0.1:%d", testenv.FreePort(t))}) // a scrape connects to it
 	m.ReportUsage()
 	o := endpoint.serve(m.Handler())
 	m.Transact(func(tx pgx.Tx) error { return extension.PutOperator(t.Context(), tx, "anna", o.file.Token) })

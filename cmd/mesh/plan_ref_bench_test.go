@@ -5,13 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -54,14 +51,11 @@ func BenchmarkPlanRef(b *testing.B) {
 			pending = []schema.Result{builtResult(status.Module, "2", fromRepository)}
 		}
 	}
-	p.Transact(func(tx pgx.Tx) error {
-		for _, a := range file.Assignments {
-			if err := inventory.PutAssignment(b.Context(), tx, api.Assignment{Module: a.Module, Node: a.Node, Origin: inventory.OriginHand}); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	var assignments []api.Assignment
+	for _, a := range file.Assignments {
+		assignments = append(assignments, api.Assignment{Module: a.Module, Node: a.Node})
+	}
+	p.StoreAssignments(assignments)
 	p.Hold(built...)
 	p.AwaitWork(extension.ComposeKind)
 	p.mustRun("apply --behind -y", "push --behind --whole -y")

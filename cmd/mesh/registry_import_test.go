@@ -15,7 +15,6 @@ import (
 	"github.com/mesh-control/mesh/internal/machines/diskimage"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -23,7 +22,7 @@ import (
 func TestRegistryImportListAndUnmap(t *testing.T) {
 	store := registrytest.Start(t)
 	m := newMesh(t, func(c *reconcile.Config) { c.RegistryKey = store.Key })
-	m.Uses(inventory.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
+	m.Uses(reconcile.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

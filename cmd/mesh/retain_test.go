@@ -7,7 +7,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/registry/registrytest"
 )
@@ -16,7 +15,7 @@ func TestRetainPlansConfirmsAndDeletes(t *testing.T) {
 	store := registrytest.Start(t)
 	client := store.Client(t)
 	m := newMesh(t, func(c *reconcile.Config) { c.RegistryKey = store.Key })
-	m.Uses(inventory.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
+	m.Uses(reconcile.Registry{URL: store.URL, CA: store.CA, Fingerprint: store.Fingerprint})
 	var digests []string
 	for _, version := range []string{"1", "2", "3"} {
 		r, err := reconciletest.Publish(t.Context(), client, "web", version)

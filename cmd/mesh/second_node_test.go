@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -18,11 +17,7 @@ func withKey(shared bool) func(*schema.Manifest) {
 
 func (m *mesh) wantReplicaCount(module string, want int) {
 	m.T.Helper()
-	list, err := inventory.AssignmentsTo(m.T.Context(), m.Pool, module)
-	if err != nil {
-		m.T.Fatal(err)
-	}
-	if got := len(list); got != want {
+	if got := len(m.Assignments(module)); got != want {
 		m.T.Errorf("replicas of %s = %d, want %d", module, got, want)
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/test/released"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // TestReleasedDataIsStored records the data of each release that package released lacks, which takes minutes.
@@ -133,7 +133,7 @@ tar --create --sort=name --numeric-owner . | gzip -9 >%[2]s`, dir, output))
 func deleteImages(t *testing.T, target, keyFile string) {
 	t.Helper()
 	must(t, os.RemoveAll(filepath.Join(target, "mesh")))
-	key, err := archive.ReadKeyFile(keyFile, nil)
+	key, err := backupfile.ReadKeyFile(keyFile, nil)
 	must(t, err)
 	modules, err := os.ReadDir(filepath.Join(target, "modules"))
 	must(t, err)
@@ -157,17 +157,17 @@ func deleteImages(t *testing.T, target, keyFile string) {
 // copyWithoutBlobs copies a backup of the mesh without the content of the registry's objects.
 func copyWithoutBlobs(t *testing.T, from, to, keyFile string) {
 	t.Helper()
-	key, err := archive.ReadKeyFile(keyFile, nil)
+	key, err := backupfile.ReadKeyFile(keyFile, nil)
 	must(t, err)
 	source, err := os.Open(from)
 	must(t, err)
 	defer source.Close()
-	entries, err := archive.Open(source, key)
+	entries, err := backupfile.Open(source, key)
 	must(t, err)
 	defer entries.Close()
 	target, err := os.Create(to)
 	must(t, err)
-	copied, err := archive.Create(target, key.Recipient(), time.Now())
+	copied, err := backupfile.Create(target, key.Recipient(), time.Now())
 	must(t, err)
 	for {
 		name, size, err := entries.Next()
@@ -175,7 +175,7 @@ func copyWithoutBlobs(t *testing.T, from, to, keyFile string) {
 			break
 		}
 		must(t, err)
-		if strings.HasPrefix(name, archive.ContentName) {
+		if strings.HasPrefix(name, backupfile.ContentName) {
 			size = 0
 		}
 		must(t, copied.Add(name, size, io.LimitReader(entries, size)))

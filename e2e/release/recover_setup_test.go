@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 const onWorkstation = "unset MESH_CONTEXT; cd /srv/saved\n"
@@ -31,7 +31,7 @@ func (l lostMesh) recoverFromDirectory(server machine) {
 	unconfirmed := documentedSetup(server, "/mnt/backups")
 	command := unconfirmed + " --yes"
 
-	wrong, err := archive.NewKey()
+	wrong, err := backupfile.NewKey()
 	must(server.t, err)
 	workstation.shell(`echo "$1" >/srv/saved/wrong.key`, wrong.Text("other", l.ended))
 	workstation.mustFail(command+" --key-file wrong.key", "wrong key")

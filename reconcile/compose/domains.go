@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
+	"github.com/mesh-control/mesh/reconcile/internal/model/protection"
 	"github.com/mesh-control/mesh/schema"
 )
 

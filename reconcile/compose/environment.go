@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/release/isolation"
-	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/model/isolation"
+	"github.com/mesh-control/mesh/reconcile/internal/model/optionalproviders"
 	"github.com/mesh-control/mesh/schema"
 )
 

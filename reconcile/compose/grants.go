@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/release/isolation"
+	"github.com/mesh-control/mesh/reconcile/internal/model/isolation"
 	"github.com/mesh-control/mesh/schema"
 )
 

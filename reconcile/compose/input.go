@@ -4,7 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
+	"github.com/mesh-control/mesh/reconcile/internal/model/protection"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
+	"github.com/mesh-control/mesh/reconcile/internal/model/protection"
 	"github.com/mesh-control/mesh/schema"
 )
 

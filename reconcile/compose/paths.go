@@ -9,8 +9,8 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/data/workerpaths"
-	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/workerpaths"
 	"github.com/mesh-control/mesh/schema"
 )
 

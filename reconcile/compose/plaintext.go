@@ -5,8 +5,8 @@ import (
 	"net/netip"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/network/ipscope"
-	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/model/ipscope"
+	"github.com/mesh-control/mesh/reconcile/internal/model/optionalproviders"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mesh-control/mesh/reconcile/internal/network/portaccess"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/portaccess"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/model/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 	"github.com/mesh-control/mesh/schema"
 )
 

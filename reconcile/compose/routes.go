@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 

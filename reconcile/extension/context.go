@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/internal/work"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/parent"
-	"github.com/mesh-control/mesh/reconcile/work"
+	"github.com/mesh-control/mesh/reconcile/internal/contract/parent"
 )
 
 // fencedIdleTimeout limits how long a transaction may be idle after locking a lease with [Leases.Fence].

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/store"
-	"github.com/mesh-control/mesh/reconcile/work"
+	"github.com/mesh-control/mesh/internal/work"
 )
 
 // maxEventSize limits an event's data, in bytes, because readers load hundreds of events at a time.

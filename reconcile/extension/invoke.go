@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/internal/work"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/parent"
-	"github.com/mesh-control/mesh/reconcile/work"
+	"github.com/mesh-control/mesh/reconcile/internal/contract/parent"
 )
 
 // maxResourceID limits the length of resource IDs used for authorisation and auditing. It is large because a

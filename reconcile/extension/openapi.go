@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/apidoc"
+	"github.com/mesh-control/mesh/reconcile/internal/contract/apidoc"
 )
 
 // OpenAPI describes every method as OpenAPI 3.1, from the Go types of inputs and outputs. Only the

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/apidoc"
+	"github.com/mesh-control/mesh/reconcile/internal/contract/apidoc"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/parent"
+	"github.com/mesh-control/mesh/reconcile/internal/contract/parent"
 )
 
 func TestParentReachesOnlyTheCalledMethod(t *testing.T) {

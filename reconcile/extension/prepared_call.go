@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/parent"
+	"github.com/mesh-control/mesh/reconcile/internal/contract/parent"
 )
 
 // Prepare authorises and validates a call, so that a stored operation can make it part of another transaction. run calls the

@@ -312,7 +312,7 @@ func TestCoreSQLUsesMeshNow(t *testing.T) {
 	wall := regexp.MustCompile(`(?i)\b(now\(|current_timestamp|clock_timestamp\(|localtimestamp|transaction_timestamp\()`)
 	comment := regexp.MustCompile(`--[^\n]*`)
 	var files []string
-	for _, pattern := range []string{"migrations/*.sql", "../work/migrations/*.sql", "../work/sql/*.sql"} {
+	for _, pattern := range []string{"migrations/*.sql", "../../internal/work/migrations/*.sql", "../../internal/work/sql/*.sql"} {
 		found, err := filepath.Glob(pattern)
 		if err != nil || len(found) == 0 {
 			t.Fatalf("%s: %v, %v", pattern, found, err)

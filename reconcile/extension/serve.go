@@ -13,7 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/admission"
 )
 
 // Request body limits for authenticated and unauthenticated (open) methods.

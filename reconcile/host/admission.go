@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/admission"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/host"
-	"github.com/mesh-control/mesh/reconcile/internal/data/datagate"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/datagate"
 	"github.com/mesh-control/mesh/schema"
 )
 

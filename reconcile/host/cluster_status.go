@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/protocol/clusterstatus"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/host/internal/appdata"
 	"github.com/mesh-control/mesh/reconcile/host/services"
 	"github.com/mesh-control/mesh/reconcile/host/streams"
-	"github.com/mesh-control/mesh/reconcile/internal/data/datagate"
-	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
-	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/datagate"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/nodescan"
 )
 
 // commandRouter passes each kind of command to the part that handles it.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
-	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 

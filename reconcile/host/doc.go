@@ -113,7 +113,7 @@
 //
 // # Copies
 //
-// Package reconcile/internal/release/copies defines them, and copies.go replaces them.
+// Package reconcile/internal/protocol/copies defines them, and copies.go replaces them.
 //
 //   - The first copy is updated with the rest of the module, so a bad version fails before it has a request or has stopped a second
 //     worker. The others follow one at a time.

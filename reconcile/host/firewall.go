@@ -20,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
-	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/admission"
 	"github.com/mesh-control/mesh/schema"
 )
 

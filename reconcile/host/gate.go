@@ -19,7 +19,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/runner"
-	"github.com/mesh-control/mesh/reconcile/internal/data/datagate"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/datagate"
 	"github.com/mesh-control/mesh/schema"
 )
 

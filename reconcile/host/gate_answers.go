@@ -10,7 +10,7 @@ import (
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/network/ingress/control"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/internal/data/datagate"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/datagate"
 )
 
 // peersPerRound limits how many other nodes are asked at once.

@@ -23,8 +23,8 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/bootguard"
-	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
-	"github.com/mesh-control/mesh/reconcile/internal/network/portaccess"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/portaccess"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/network/firewall"
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
-	"github.com/mesh-control/mesh/reconcile/internal/network/portaccess"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/portaccess"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mesh-control/mesh/internal/test/testenv"
-	"github.com/mesh-control/mesh/reconcile/internal/network/admission"
-	"github.com/mesh-control/mesh/reconcile/internal/network/portaccess"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/admission"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/portaccess"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/internal/subpath"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/layer"
-	"github.com/mesh-control/mesh/reconcile/internal/data/workerpaths"
-	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/workerpaths"
 	"github.com/mesh-control/mesh/schema"
 )
 

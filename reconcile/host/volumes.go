@@ -13,7 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
-	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/copies"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/nodescan"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
-	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/nodescan"
 )
 
 func TestScanOfOneModuleDoesNotFailTheOthers(t *testing.T) {

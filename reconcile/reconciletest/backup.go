@@ -7,11 +7,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
 )
 
 // Backup backs up the test mesh and returns a function that restores it. Restoring stops the controller,
@@ -21,7 +21,7 @@ import (
 func (m *Mesh) Backup(node string) (restore func()) {
 	m.T.Helper()
 	ctx := m.T.Context()
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	if err != nil {
 		m.T.Fatal(err)
 	}
@@ -46,9 +46,9 @@ func (m *Mesh) Backup(node string) (restore func()) {
 	}
 }
 
-func restoreDatabase(ctx context.Context, config reconcile.Config, file []byte, key archive.Key) error {
+func restoreDatabase(ctx context.Context, config reconcile.Config, file []byte, key backupfile.Key) error {
 	config.Plugins = nil // the real installer is built without plugins
-	entries, err := archive.Open(bytes.NewReader(file), key)
+	entries, err := backupfile.Open(bytes.NewReader(file), key)
 	if err != nil {
 		return err
 	}

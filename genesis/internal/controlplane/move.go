@@ -10,9 +10,9 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/install/external"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -41,7 +41,7 @@ func SetBroker(ctx context.Context, client *apiclient.Client, broker schema.Brok
 
 // RunRegistryOnS3 assigns the registry module to a node, with its content in S3, and pushes the node.
 func RunRegistryOnS3(ctx context.Context, client *apiclient.Client, node string) error {
-	_, err := api.AssignmentAdd.Do(ctx, client, api.AssignIn{Module: inventory.RegistryModule, Node: node, Settings: external.RegistrySettings()})
+	_, err := api.AssignmentAdd.Do(ctx, client, api.AssignIn{Module: reconcile.RegistryModule, Node: node, Settings: external.RegistrySettings()})
 	if err != nil {
 		return fmt.Errorf("assign the registry module, which must be built from this release (mesh build registry): %w", err)
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/mesh-control/mesh/internal/install/carried"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -76,7 +75,7 @@ func TestPatchedPostgresImageMakesTheModuleBehind(t *testing.T) {
 	first := f.importImage(carried.PostgresReference)
 	f.markMeshInstalled()
 	m := reconciletest.New(t, func(c *reconcile.Config) { c.RegistryKey, c.UpstreamInterval = f.store.Key, time.Second })
-	m.Uses(inventory.Registry{URL: f.store.URL, CA: f.store.CA, Fingerprint: f.store.Fingerprint})
+	m.Uses(reconcile.Registry{URL: f.store.URL, CA: f.store.CA, Fingerprint: f.store.Fingerprint})
 	m.Source("postgres", "1")
 	m.Hold(reconciletest.Result(reconciletest.Manifest("postgres", "1", func(m *schema.Manifest) {
 		server := m.Artifacts["server"]

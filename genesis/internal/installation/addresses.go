@@ -17,8 +17,8 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // ControllerURL returns the URL of the controller's API.
@@ -69,7 +69,7 @@ func (in *Installation) RewriteGitURLs(ctx context.Context, tx pgx.Tx, oldAddres
 	if err != nil {
 		return err
 	}
-	return inventory.RewritePasswordURLs(ctx, tx, from+"/", to+"/")
+	return reconcile.RewritePasswordURLs(ctx, tx, from+"/", to+"/")
 }
 
 // publicController returns the controller's host:port for other networks, or "".

@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/plugins"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/store"
-	"github.com/mesh-control/mesh/reconcile/backup"
+	"github.com/mesh-control/mesh/reconcile"
 )
 
 // StoreInstallationFilesInDatabase copies this machine's keys and configuration into the database, so that a controller on
@@ -24,7 +24,8 @@ func (in *Installation) StoreInstallationFilesInDatabase(ctx context.Context) er
 	if err != nil {
 		return fmt.Errorf("read this machine's keys and configuration to include in backups: %w", err)
 	}
-	return in.InControllerDatabase(ctx, func(tx pgx.Tx) error { return backup.KeepInstallation(ctx, tx, in.Keys.Declaration, installation) })
+	return in.InControllerDatabase(ctx,
+		func(tx pgx.Tx) error { return reconcile.StoreInstallation(ctx, tx, in.Keys.Declaration, installation) })
 }
 
 // InControllerDatabase runs fn in a transaction of the controller's role.
@@ -44,9 +45,9 @@ func (in *Installation) InControllerDatabase(ctx context.Context, fn func(pgx.Tx
 // readInstallationFiles reads the files that a backup must include because a restore cannot recreate them.
 // These are the mesh's keys, the node's keys, and the installer's saved choices: the ports, the server
 // images, the plugins, and whether the servers run as containers.
-func (in *Installation) readInstallationFiles() (backup.Installation, error) {
+func (in *Installation) readInstallationFiles() (reconcile.Installation, error) {
 	l := in.Layout()
-	installation := backup.Installation{Node: in.Node, Address: in.Address, Files: map[string][]byte{}, Identity: map[string][]byte{}}
+	installation := reconcile.Installation{Node: in.Node, Address: in.Address, Files: map[string][]byte{}, Identity: map[string][]byte{}}
 	read := func(name string, into map[string][]byte, as string) error {
 		text, err := os.ReadFile(name)
 		if err != nil {

@@ -15,9 +15,9 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/servers"
 	"github.com/mesh-control/mesh/internal/install/foundation"
 	"github.com/mesh-control/mesh/internal/install/prerequisites"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 func (t Target) checkAddress() Check {
@@ -37,7 +37,7 @@ func (t Target) checkAddress() Check {
 			Fix: "set --address to one listed by: ip address; if NAT maps " + t.Address + " to that one, also pass --public-address " + t.Address,
 		}
 	}
-	if err := inventory.CheckPublicAddress(t.PublicAddress); err != nil {
+	if err := reconcile.CheckPublicAddress(t.PublicAddress); err != nil {
 		return Check{Level: Fail, Message: err.Error(), Fix: "correct --public-address"}
 	}
 	if t.PublicAddress == "" {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/install/external"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile"
 )
 
 // Target describes the planned installation.
@@ -90,7 +90,7 @@ func (c Check) withName(name string) Check {
 // checkNodeName validates the node name early. Otherwise an invalid name would be rejected only near the end
 // of the installation, when the node is registered.
 func (t Target) checkNodeName() Check {
-	if err := inventory.CheckName(t.Node); err != nil {
+	if err := reconcile.CheckNodeName(t.Node); err != nil {
 		return Check{Level: Fail, Message: err.Error(), Fix: "choose another name with --node"}
 	}
 	return okCheck("%s of mesh %s", t.Node, t.Mesh)

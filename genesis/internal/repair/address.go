@@ -27,7 +27,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // addressChange is stored on disk so that an interrupted change can resume.
@@ -42,7 +41,7 @@ func (r *repairer) checkAddressOptions() error {
 		return fmt.Errorf("--address %s is not an IPv4 address of this machine's network: choose one from ip address, "+
 			"and pass one that NAT maps to it as --public-address", r.wantedAddress)
 	}
-	return inventory.CheckPublicAddress(r.PublicAddress)
+	return reconcile.CheckPublicAddress(r.PublicAddress)
 }
 
 // resumeAddressChange makes every address usable that a server may listen on, and completes an interrupted switch.

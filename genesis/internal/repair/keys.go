@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/internal/backoff"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/newkeys"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // idleTimeout limits the wait for the releases and backups that are in progress.
@@ -139,7 +139,7 @@ func (k *keyRepair) readBackupKey() (derived newkeys.BackupKey, _ error) {
 		return derived, nil
 	}
 	if _, err := os.Stat(k.options.KeyFile); errors.Is(err, fs.ErrNotExist) {
-		key, err := archive.NewKey()
+		key, err := backupfile.NewKey()
 		if err != nil {
 			return derived, err
 		}
@@ -147,7 +147,7 @@ func (k *keyRepair) readBackupKey() (derived newkeys.BackupKey, _ error) {
 			return derived, err
 		}
 	}
-	key, err := archive.ReadKeyFile(k.options.KeyFile, strings.NewReader(""))
+	key, err := backupfile.ReadKeyFile(k.options.KeyFile, strings.NewReader(""))
 	if err != nil {
 		return derived, err
 	}

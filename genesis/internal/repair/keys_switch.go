@@ -23,9 +23,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/host"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // keyChange is stored on disk from the moment that the new keys are complete.
@@ -200,7 +198,7 @@ func (s *keySwitch) switchDatabase(ctx context.Context, backupKey newkeys.Backup
 		if err := s.replaceCatalogueKey(ctx, tx); err != nil {
 			return err
 		}
-		if err := builds.AdoptSigningKey(ctx, tx, inventory.OriginGenesis, next.Keys.InitBuilder.Public().(ed25519.PublicKey)); err != nil {
+		if err := reconcile.AdoptInstallerSigningKey(ctx, tx, next.Keys.InitBuilder.Public().(ed25519.PublicKey)); err != nil {
 			return err
 		}
 		return next.Servers.SetDatabasePasswords(ctx, tx)

@@ -13,8 +13,9 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 type follower struct {
 	client api.Caller
 	out    io.Writer
-	key    archive.Key
+	key    backupfile.Key
 	node   string    // the first
 	began  time.Time // a node that has reported since then has reconnected
 	// expected lists the nodes that will report without the operator's help, and have not yet.
@@ -97,7 +98,7 @@ func (f *follower) resealSecrets(ctx context.Context, run api.BackupRun) error {
 	for _, secret := range run.Secrets {
 		fmt.Fprintf(f.out, "      %s: secret %s goes to %s, whose key is %s\n", run.Module, secret.Name, secret.Node, pki.KeyFingerprint(secret.SealingKey))
 	}
-	resealed, err := f.key.Reseal(run.Module, run.Secrets)
+	resealed, err := apiclient.Reseal(f.key, run.Module, run.Secrets)
 	if err != nil {
 		return err
 	}

@@ -9,28 +9,28 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/genesis/internal/installation"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 func TestMain(m *testing.M) { testenv.Run(m) }
 
 // writeTargetBackup writes a mesh's backup whose repository belongs to targetKey, and whose state is encrypted to fileKey.
-func writeTargetBackup(ctx context.Context, dir string, targetKey, fileKey archive.Key) error {
+func writeTargetBackup(ctx context.Context, dir string, targetKey, fileKey backupfile.Key) error {
 	password := backupstore.Password(targetKey.TargetSecret(), api.MeshBackups)
 	store := backupstore.Open(backupstore.Target{Location: dir}, api.MeshBackups, password, "")
 	if err := store.Ensure(ctx); err != nil {
 		return err
 	}
 	saved, err := store.BackUpStream(ctx, backupstore.PartLabels("n1", "mixed"), backupstore.StreamName(api.PartMesh), func(_ context.Context, w io.Writer) error {
-		file, err := archive.Create(w, fileKey.Recipient(), time.Now())
+		file, err := backupfile.Create(w, fileKey.Recipient(), time.Now())
 		if err != nil {
 			return err
 		}
-		if err := file.AddJSON(archive.SummaryName, archive.Summary{Format: archive.Format, Mesh: "lab"}); err != nil {
+		if err := file.AddJSON(backupfile.SummaryName, backupfile.Summary{Format: backupfile.Format, Mesh: "lab"}); err != nil {
 			return err
 		}
 		return file.Close()
@@ -49,12 +49,12 @@ func TestLongRestoreOpensABackupThatNeedsBothKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	oldKey, err := archive.NewKey()
+	oldKey, err := backupfile.NewKey()
 	must(err)
-	newKey, err := archive.NewKey()
+	newKey, err := backupfile.NewKey()
 	must(err)
 	in := &installation.Installation{Dir: t.TempDir(), Out: io.Discard}
-	r := &restorer{Installation: in, options: Options{From: t.TempDir(), Key: newKey, OtherKeys: []archive.Key{oldKey}}}
+	r := &restorer{Installation: in, options: Options{From: t.TempDir(), Key: newKey, OtherKeys: []backupfile.Key{oldKey}}}
 	must(writeTargetBackup(t.Context(), r.options.From, oldKey, newKey))
 	must(r.openTarget())
 	must(r.downloadState(t.Context()))
@@ -65,12 +65,12 @@ func TestLongRestoreOpensABackupThatNeedsBothKeys(t *testing.T) {
 
 	r.options.Key = oldKey
 	r.options.OtherKeys = nil
-	if err := r.verifyBackup(t.Context()); !errors.Is(err, archive.ErrKey) || !strings.Contains(err.Error(), "each of the two") {
+	if err := r.verifyBackup(t.Context()); !errors.Is(err, backupfile.ErrKey) || !strings.Contains(err.Error(), "each of the two") {
 		t.Errorf("error with one key = %v, want a request for both", err)
 	}
-	r.options.OtherKeys = []archive.Key{newKey}
+	r.options.OtherKeys = []backupfile.Key{newKey}
 	must(r.verifyBackup(t.Context()))
-	must(r.withArchive(func(*archive.Reader) error { return nil }))
+	must(r.withArchive(func(*backupfile.Reader) error { return nil }))
 	if r.backup.Mesh != "lab" {
 		t.Errorf("mesh = %q, want lab", r.backup.Mesh)
 	}

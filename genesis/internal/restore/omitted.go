@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -38,15 +38,15 @@ func (r *restorer) supplyOmittedModules(ctx context.Context, client *registry.Cl
 }
 
 // addToControlPlane makes the restore start this version of a module.
-func (r *restorer) addToControlPlane(m archive.Module) {
-	for _, list := range []*[]archive.Module{&r.backup.Held, &r.backup.Included, &r.backup.Rebuilt} {
-		*list = slices.DeleteFunc(*list, func(other archive.Module) bool { return other.Module == m.Module })
+func (r *restorer) addToControlPlane(m backupfile.Module) {
+	for _, list := range []*[]backupfile.Module{&r.backup.Held, &r.backup.Included, &r.backup.Rebuilt} {
+		*list = slices.DeleteFunc(*list, func(other backupfile.Module) bool { return other.Module == m.Module })
 	}
 	r.backup.Held = append(r.backup.Held, m)
 }
 
 // saveRestoredResult stores a restored manifest where the later phases look for the installer's builds.
-func (r *restorer) saveRestoredResult(ctx context.Context, client *registry.Client, m archive.Module) error {
+func (r *restorer) saveRestoredResult(ctx context.Context, client *registry.Client, m backupfile.Module) error {
 	manifest, err := client.Manifest(ctx, m.Module, m.Digest)
 	if err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/prebuilt"
 	"github.com/mesh-control/mesh/genesis/internal/source"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -75,13 +75,13 @@ func (r *restorer) findModulesOfOtherRelease(ctx context.Context, client *regist
 }
 
 // modulesToReplace takes source trees by module. It adds the host, because the backup's would replace the one that was just installed.
-func modulesToReplace(backup archive.Summary, backedUp, own map[string]string) (modules []string) {
+func modulesToReplace(backup backupfile.Summary, backedUp, own map[string]string) (modules []string) {
 	for _, module := range releaseModules {
 		if tree, held := backedUp[module]; held && tree != own[module] {
 			modules = append(modules, module)
 		}
 	}
-	isHost := func(m archive.Module) bool { return m.Module == hostModule }
+	isHost := func(m backupfile.Module) bool { return m.Module == hostModule }
 	if len(modules) > 0 && slices.ContainsFunc(slices.Concat(backup.Included, backup.Rebuilt), isHost) {
 		modules = append(modules, hostModule)
 	}
@@ -104,7 +104,7 @@ func (r *restorer) buildControlPlane(ctx context.Context, client *registry.Clien
 	}
 	for _, result := range r.built {
 		if result.Module != hostModule { // the machine already runs this release's host
-			r.addToControlPlane(archive.Module{Module: result.Module, Digest: result.Digest, Repository: result.Repository})
+			r.addToControlPlane(backupfile.Module{Module: result.Module, Digest: result.Digest, Repository: result.Repository})
 		}
 	}
 	return nil

@@ -4,13 +4,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 )
 
 func TestRestoreReplacesOnlyTheControlPlaneOfAnotherRelease(t *testing.T) {
 	t.Parallel()
 	own := map[string]string{"controller": "new", "catalogue": "new", "builder": "new"}
-	backup := archive.Summary{Rebuilt: []archive.Module{{Module: "host"}, {Module: "shop"}}}
+	backup := backupfile.Summary{Rebuilt: []backupfile.Module{{Module: "host"}, {Module: "shop"}}}
 	for name, c := range map[string]struct {
 		backedUp map[string]string
 		want     []string

@@ -17,10 +17,9 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/genesis/internal/retry"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 func (r *restorer) restoreKeys(ctx context.Context) (string, error) {
@@ -50,7 +49,7 @@ func (r *restorer) restoreDatabase(ctx context.Context) (string, error) {
 	if resumed, err := reconcile.Resumed(ctx, databases.Controller, r.state.Epoch); err != nil || resumed {
 		return "skipped: already loaded", err
 	}
-	err = r.withArchive(func(entries *archive.Reader) error {
+	err = r.withArchive(func(entries *backupfile.Reader) error {
 		return reconcile.LoadBackup(ctx, databases, r.backup, func(ctx context.Context, tx pgx.Tx) error {
 			if err := r.restoreDatabaseRows(ctx, tx, entries); err != nil {
 				return err
@@ -66,11 +65,11 @@ func (r *restorer) restoreDatabase(ctx context.Context) (string, error) {
 
 // restoreDatabaseRows loads the backup's rows into the database. It skips the tables of the plugins in
 // r.options.Plugins.Discard, and prints their names.
-func (r *restorer) restoreDatabaseRows(ctx context.Context, tx pgx.Tx, entries *archive.Reader) error {
+func (r *restorer) restoreDatabaseRows(ctx context.Context, tx pgx.Tx, entries *backupfile.Reader) error {
 	if len(r.options.Plugins.Discard) == 0 {
-		return backup.Load(ctx, tx, entries)
+		return reconcile.LoadTables(ctx, tx, entries)
 	}
-	skipped, err := backup.LoadExisting(ctx, tx, entries)
+	skipped, err := reconcile.LoadExistingTables(ctx, tx, entries)
 	for _, name := range skipped {
 		fmt.Fprintf(r.Out, "      discarded %s\n", name)
 	}
@@ -91,8 +90,8 @@ func (r *restorer) restoreArtifacts(ctx context.Context) (string, error) {
 	}
 	defer client.Close()
 	defer os.Remove(r.blobTempPath())
-	err = r.withArchive(func(entries *archive.Reader) error {
-		return backup.Artifacts(ctx, entries, client, r.spoolBlobToTempFile)
+	err = r.withArchive(func(entries *backupfile.Reader) error {
+		return reconcile.UploadArtifacts(ctx, entries, client, r.spoolBlobToTempFile)
 	})
 	if err != nil {
 		return "", err
@@ -187,7 +186,7 @@ func (r *restorer) collectRestoredControllerInput(ctx context.Context) (reconcil
 // awaitBuilder waits for the restored builder to connect. It returns immediately if the backed-up node had no
 // builder.
 func (r *restorer) awaitBuilder(ctx context.Context) (string, error) {
-	if !slices.ContainsFunc(r.backup.Held, func(m archive.Module) bool { return m.Module == controlplane.BuilderModule }) {
+	if !slices.ContainsFunc(r.backup.Held, func(m backupfile.Module) bool { return m.Module == controlplane.BuilderModule }) {
 		return "skipped: no builder was assigned to " + r.Node, nil
 	}
 	client := r.APIClient()
@@ -217,7 +216,7 @@ func (r *restorer) verifyImagesAfterHostReport(ctx context.Context) (string, err
 
 // restoreInstallationFiles writes the backed-up files into the installation directory. It does not overwrite
 // existing files.
-func restoreInstallationFiles(l layout.Layout, backedUp backup.Installation) error {
+func restoreInstallationFiles(l layout.Layout, backedUp reconcile.Installation) error {
 	writeIfMissing := func(name string, text []byte) error {
 		if files.Exists(name) {
 			return nil

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mesh-control/mesh/internal/data/restic"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // parallelListings limits the restic processes, each of which needs about 100 MB to derive its key.
@@ -25,14 +25,14 @@ const allMembers = "*"
 // moduleSurvey finds the backups from which a recovery would restore the modules.
 type moduleSurvey struct {
 	target  *backupTarget
-	mesh    archive.Summary
+	mesh    backupfile.Summary
 	lost    []string // nodes
 	modules []string
 	newest  []backupstore.Backup // by index in modules; without an ID if the module has none
 }
 
 // surveyModules fails if the backups of any module cannot be listed, because the recovery would then leave it stopped.
-func surveyModules(ctx context.Context, target *backupTarget, mesh archive.Summary, lost []string, progress io.Writer) (*moduleSurvey, error) {
+func surveyModules(ctx context.Context, target *backupTarget, mesh backupfile.Summary, lost []string, progress io.Writer) (*moduleSurvey, error) {
 	s := &moduleSurvey{target: target, mesh: mesh, lost: lost, modules: moduleNames(slices.Concat(mesh.Included, mesh.Rebuilt))}
 	slices.Sort(s.modules)
 	s.newest = make([]backupstore.Backup, len(s.modules))
@@ -95,8 +95,8 @@ func (s *moduleSurvey) plannedModules() (planned []recovery.PlannedModule) {
 
 // isOwnModule reports whether a module comes from the same repository as the control plane.
 func (s *moduleSurvey) isOwnModule(name string) bool {
-	return slices.ContainsFunc(slices.Concat(s.mesh.Included, s.mesh.Rebuilt), func(m archive.Module) bool {
-		return m.Module == name && slices.ContainsFunc(s.mesh.Held, func(held archive.Module) bool { return held.Repository == m.Repository })
+	return slices.ContainsFunc(slices.Concat(s.mesh.Included, s.mesh.Rebuilt), func(m backupfile.Module) bool {
+		return m.Module == name && slices.ContainsFunc(s.mesh.Held, func(held backupfile.Module) bool { return held.Repository == m.Repository })
 	})
 }
 

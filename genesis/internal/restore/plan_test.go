@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 func TestLongSurveyListsEachModuleAndRefusesAnUnreadableListing(t *testing.T) {
@@ -25,7 +25,7 @@ func TestLongSurveyListsEachModuleAndRefusesAnUnreadableListing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	must(err)
 	target := &backupTarget{Location: t.TempDir(), key: key}
 	store := backupstore.Open(target.Target, "shop", backupstore.Password(key.TargetSecret(), "shop"), "")
@@ -40,9 +40,9 @@ func TestLongSurveyListsEachModuleAndRefusesAnUnreadableListing(t *testing.T) {
 		{Kind: api.PartDatabase, Node: "n1", Snapshot: saved.Snapshot}, {Kind: api.PartVolume, Node: "n2", Snapshot: saved.Snapshot},
 		{Kind: api.PartDatabase, Node: allMembers, Snapshot: saved.Snapshot},
 	}}))
-	mesh := archive.Summary{
-		Node: "n1", Held: []archive.Module{{Module: "controller", Repository: "mesh.git"}},
-		Rebuilt: []archive.Module{{Module: "site"}, {Module: "shop"}, {Module: "ingress", Repository: "mesh.git"}},
+	mesh := backupfile.Summary{
+		Node: "n1", Held: []backupfile.Module{{Module: "controller", Repository: "mesh.git"}},
+		Rebuilt: []backupfile.Module{{Module: "site"}, {Module: "shop"}, {Module: "ingress", Repository: "mesh.git"}},
 	}
 
 	survey, err := surveyModules(t.Context(), target, mesh, nil, io.Discard)

@@ -15,11 +15,11 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/controlplane"
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // ErrModulesNotRecovered ends a recovery from a target that has brought back only the mesh itself.
@@ -181,7 +181,7 @@ func (r *restorer) connect(ctx context.Context) (*apiclient.Client, error) {
 		return nil, err
 	}
 	given := r.recoveryKeys()
-	i := slices.IndexFunc(given, func(key archive.Key) bool { return backups.Key != nil && backups.Key.Recipient == key.Recipient() })
+	i := slices.IndexFunc(given, func(key backupfile.Key) bool { return backups.Key != nil && backups.Key.Recipient == key.Recipient() })
 	if i < 0 {
 		client.Close()
 		return nil, fmt.Errorf("--key-file is not the recovery key of the mesh in %s", r.Dir)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/internal/network/firewall/netfilter"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 func (r *restorer) isolation() netfilter.Isolation {
@@ -28,7 +28,7 @@ func (s restoreState) checkSameMode(dir string, rehearse bool) error {
 }
 
 // checkRehearsable refuses a backup that a rehearsal could not keep apart from production.
-func checkRehearsable(backup archive.Summary, hasImages bool, services external.Services) error {
+func checkRehearsable(backup backupfile.Summary, hasImages bool, services external.Services) error {
 	if !backup.KnowsRehearsals {
 		return errors.New("the backup's release does not know --rehearse: upgrade the mesh, and run mesh backup run _mesh. Nothing was changed")
 	}

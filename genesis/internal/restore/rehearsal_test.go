@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/fsutil"
 	"github.com/mesh-control/mesh/genesis/internal/installation"
 	"github.com/mesh-control/mesh/internal/install/external"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -28,11 +28,11 @@ func TestRunRefusesToResumeInTheOtherMode(t *testing.T) {
 }
 
 func TestCheckRehearsable(t *testing.T) {
-	current := archive.Summary{KnowsRehearsals: true}
+	current := backupfile.Summary{KnowsRehearsals: true}
 	outside := external.Services{Database: schema.Credential{URL: "postgres://db.example.test/mesh"}}
 	for want, err := range map[string]error{
 		"<nil>":                    checkRehearsable(current, true, external.Services{}),
-		"does not know --rehearse": checkRehearsable(archive.Summary{}, true, external.Services{}),
+		"does not know --rehearse": checkRehearsable(backupfile.Summary{}, true, external.Services{}),
 		"lacks the images":         checkRehearsable(current, false, external.Services{}),
 		"uses external servers":    checkRehearsable(current, true, outside),
 	} {

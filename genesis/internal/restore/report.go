@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/git/upload"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // checkMissingPlugin is the finding for a fork that was restored without its --source.
@@ -151,14 +151,14 @@ func (r *restorer) printMissingArtifacts(ctx context.Context) error {
 		return err
 	}
 	for _, finding := range check.Findings {
-		if finding.Check == backup.CheckMissingPin || finding.Check == checkMissingPlugin || finding.Check == checkIncompleteData {
+		if finding.Check == reconcile.CheckMissingPin || finding.Check == checkMissingPlugin || finding.Check == checkIncompleteData {
 			fmt.Fprintf(r.Out, "missing   %s: %s\n", finding.Message, finding.Fix)
 		}
 	}
 	return nil
 }
 
-func moduleNames(modules []archive.Module) []string {
+func moduleNames(modules []backupfile.Module) []string {
 	out := make([]string, len(modules))
 	for i, m := range modules {
 		out[i] = m.Module

@@ -22,11 +22,10 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/internal/install/prerequisites"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
@@ -35,8 +34,8 @@ import (
 // Options are the fields of genesis.Restorer that select and open a backup; they are documented there.
 type Options struct {
 	File      string
-	Key       archive.Key
-	OtherKeys []archive.Key
+	Key       backupfile.Key
+	OtherKeys []backupfile.Key
 	Plugins   reconcile.PluginOptions
 	From      string
 	BackupID  string
@@ -75,10 +74,10 @@ type restorer struct {
 	options Options
 	steps   Steps
 
-	target          *backupTarget // nil without From
-	fileKey         archive.Key   // decrypts the backup file
-	backup          archive.Summary
-	oldInstallation backup.Installation // the keys and configuration in the backup
+	target          *backupTarget  // nil without From
+	fileKey         backupfile.Key // decrypts the backup file
+	backup          backupfile.Summary
+	oldInstallation reconcile.Installation // the keys and configuration in the backup
 	state           restoreState
 	built           []schema.Result // the control-plane modules that the backup lacked, or had from another release
 }
@@ -216,9 +215,9 @@ func (r *restorer) checkBackupAndTarget(ctx context.Context) error {
 		err = r.resolveMigrations()
 	}
 	if err == nil {
-		err = r.withArchive(func(entries *archive.Reader) error {
+		err = r.withArchive(func(entries *backupfile.Reader) error {
 			name, _, err := entries.Next()
-			if err != nil || name != archive.InstallationName {
+			if err != nil || name != backupfile.InstallationName {
 				return errors.Join(errors.New("backup is missing the installation's keys and configuration"), err)
 			}
 			return entries.JSON(&r.oldInstallation)
@@ -259,18 +258,18 @@ func (r *restorer) checkBackupAndTarget(ctx context.Context) error {
 	return nil
 }
 
-func (r *restorer) recoveryKeys() []archive.Key {
-	return append([]archive.Key{r.options.Key}, r.options.OtherKeys...)
+func (r *restorer) recoveryKeys() []backupfile.Key {
+	return append([]backupfile.Key{r.options.Key}, r.options.OtherKeys...)
 }
 
 // verifyBackup finds the key of the backup file, and reads the whole file.
 func (r *restorer) verifyBackup(ctx context.Context) (err error) {
 	for _, key := range r.recoveryKeys() {
 		err = r.withBackupFile(func(file *os.File) (err error) {
-			r.backup, err = archive.Verify(contextReader{ctx, file}, key)
+			r.backup, err = backupfile.Verify(contextReader{ctx, file}, key)
 			return err
 		})
-		if !errors.Is(err, archive.ErrKey) {
+		if !errors.Is(err, backupfile.ErrKey) {
 			r.fileKey = key
 			return err
 		}
@@ -351,9 +350,9 @@ func (r *restorer) withBackupFile(fn func(*os.File) error) error {
 
 // withArchive calls fn with a reader of the backup archive, positioned after the summary at the start of the
 // archive.
-func (r *restorer) withArchive(fn func(*archive.Reader) error) error {
+func (r *restorer) withArchive(fn func(*backupfile.Reader) error) error {
 	return r.withBackupFile(func(file *os.File) error {
-		entries, err := archive.Open(file, r.fileKey)
+		entries, err := backupfile.Open(file, r.fileKey)
 		if err != nil {
 			return err
 		}

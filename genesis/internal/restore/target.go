@@ -20,10 +20,10 @@ import (
 	"github.com/mesh-control/mesh/internal/data/restic"
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/install/external"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/registry"
 )
 
@@ -33,7 +33,7 @@ const progressInterval = 10 * time.Second
 // backupTarget reads the mesh's own backups at a target.
 type backupTarget struct {
 	backupstore.Target
-	key   archive.Key // opens the repositories, the credentials and the modules' secrets
+	key   backupfile.Key // opens the repositories, the credentials and the modules' secrets
 	store backupstore.Store
 	// backups holds the one to restore, followed by the older ones.
 	backups []backupstore.Backup
@@ -103,7 +103,7 @@ func (r *restorer) returnToTargetKey(ctx context.Context, tx pgx.Tx) error {
 	if r.target == nil {
 		return nil
 	}
-	changed, err := backup.ResetRecipient(ctx, tx, r.target.key.Recipient())
+	changed, err := reconcile.ResetRecoveryKey(ctx, tx, r.target.key.Recipient())
 	if err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (r *restorer) downloadState(ctx context.Context) error {
 		return err
 	}
 	return r.readPart(ctx, recovery.PartState, func(content io.Reader) error {
-		return archive.Join(t.state, content, t.key)
+		return backupfile.Join(t.state, content, t.key)
 	})
 }
 
@@ -208,7 +208,7 @@ func (r *restorer) restoreImages(ctx context.Context, client *registry.Client) e
 			return err
 		}
 		if len(missing) == 0 {
-			r.backup.Releases = append(r.backup.Releases, archive.Release{Module: m.Module, Digest: m.Digest, Current: true})
+			r.backup.Releases = append(r.backup.Releases, backupfile.Release{Module: m.Module, Digest: m.Digest, Current: true})
 		}
 	}
 	return nil
@@ -216,7 +216,7 @@ func (r *restorer) restoreImages(ctx context.Context, client *registry.Client) e
 
 func (r *restorer) restoreCatalogueKey(ctx context.Context) error {
 	return r.readPart(ctx, recovery.PartCredentials, func(content io.Reader) error {
-		entries, err := archive.Open(content, r.target.key)
+		entries, err := backupfile.Open(content, r.target.key)
 		if err != nil {
 			return err
 		}

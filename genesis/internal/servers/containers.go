@@ -17,7 +17,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/host"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -28,7 +27,7 @@ type containerFoundation struct{ *Foundation }
 
 // Modules returns the modules that provide Mesh's own servers when those run in containers.
 func (f *Foundation) Modules() []string {
-	modules := []string{inventory.RegistryModule}
+	modules := []string{reconcile.RegistryModule}
 	if !f.External.HasDatabase() {
 		modules = append(modules, "postgres")
 	}
@@ -59,7 +58,7 @@ func (f containerFoundation) assignments() []api.Assignment {
 	var all []api.Assignment
 	for _, module := range f.Modules() {
 		assignment := api.Assignment{Module: module, Node: f.Node}
-		if module == inventory.RegistryModule && f.External.HasS3() {
+		if module == reconcile.RegistryModule && f.External.HasS3() {
 			assignment.Settings = external.RegistrySettings()
 		}
 		all = append(all, assignment)
@@ -155,13 +154,13 @@ func (f containerFoundation) Declaration(_ context.Context, report schema.Report
 	return out.Declaration, BlockedError(out.Blocked)
 }
 
-func (f containerFoundation) registryDatabaseRecord(url string) (inventory.Registry, error) {
+func (f containerFoundation) registryDatabaseRecord(url string) (reconcile.Registry, error) {
 	fingerprint, err := f.Fingerprint(keys.RegistryServer)
 	if err != nil {
-		return inventory.Registry{}, err
+		return reconcile.Registry{}, err
 	}
 	ca, err := f.Keys.RegistryCA()
-	return inventory.Registry{Node: f.Node, URL: url, CA: string(ca), Fingerprint: fingerprint}, err
+	return reconcile.Registry{Node: f.Node, URL: url, CA: string(ca), Fingerprint: fingerprint}, err
 }
 
 func (f containerFoundation) waitReady(ctx context.Context) error {

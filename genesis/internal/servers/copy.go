@@ -10,16 +10,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // CopyDatabase copies Mesh's own database to another server. It first locks the controller and the catalogue out,
 // so that no change is lost. They stay locked out until [Foundation.UnlockDatabase].
 func (f *Foundation) CopyDatabase(ctx context.Context, to reconcile.Databases) error {
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	if err != nil {
 		return err
 	}
@@ -36,15 +35,15 @@ func (f *Foundation) CopyDatabase(ctx context.Context, to reconcile.Databases) e
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	rows, err := archive.Open(file, key)
+	rows, err := backupfile.Open(file, key)
 	if err != nil {
 		return err
 	}
 	defer rows.Close()
-	return reconcile.LoadBackup(ctx, to, summary, func(ctx context.Context, tx pgx.Tx) error { return backup.Load(ctx, tx, rows) })
+	return reconcile.LoadBackup(ctx, to, summary, func(ctx context.Context, tx pgx.Tx) error { return reconcile.LoadTables(ctx, tx, rows) })
 }
 
-func (f *Foundation) lockAndDumpDatabase(ctx context.Context, to io.Writer, key archive.Key) (summary archive.Summary, err error) {
+func (f *Foundation) lockAndDumpDatabase(ctx context.Context, to io.Writer, key backupfile.Key) (summary backupfile.Summary, err error) {
 	conn, err := store.Connect(ctx, f.ControllerDatabase().URL)
 	if err != nil {
 		return summary, err
@@ -56,12 +55,12 @@ func (f *Foundation) lockAndDumpDatabase(ctx context.Context, to io.Writer, key 
 	if err := f.runAsSuperuser(ctx, setLogin("NOLOGIN"), disconnect, disconnect); err != nil {
 		return summary, err
 	}
-	file, err := archive.Create(to, key.Recipient(), time.Now())
+	file, err := backupfile.Create(to, key.Recipient(), time.Now())
 	if err != nil {
 		return summary, err
 	}
 	err = pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) (err error) {
-		summary, err = backup.Dump(ctx, tx, file)
+		summary, err = reconcile.DumpDatabase(ctx, tx, file)
 		return err
 	})
 	return summary, errors.Join(err, file.Close())

@@ -13,8 +13,8 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/ports"
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/install/foundation"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -122,7 +122,7 @@ func (f processFoundation) DatabaseRecords(ctx context.Context) (Records, error)
 	}
 	fingerprint, err := f.Fingerprint(keys.RegistryServer)
 	return Records{
-		Resources: resources, Registry: inventory.Registry{URL: f.registryURL(), CA: string(f.Keys.CAPEM), Fingerprint: fingerprint},
+		Resources: resources, Registry: reconcile.Registry{URL: f.registryURL(), CA: string(f.Keys.CAPEM), Fingerprint: fingerprint},
 	}, err
 }
 

@@ -10,8 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/install/external"
 	"github.com/mesh-control/mesh/internal/store"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/registry/server"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -33,7 +32,7 @@ func (f *Foundation) GiveRegistryBucket(ctx context.Context, bucket schema.Crede
 	}
 	defer pool.Close()
 	return pool.Tx(ctx, func(tx pgx.Tx) error {
-		return secrets.New(secrets.Config{Mesh: f.Mesh}).Give(ctx, tx, f.Node, inventory.RegistryModule, external.RegistrySecret, value)
+		return reconcile.GiveRegistrySecret(ctx, tx, f.Mesh, f.Node, external.RegistrySecret, value)
 	})
 }
 

@@ -19,7 +19,6 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -66,7 +65,7 @@ func (f *Foundation) Backend() Backend {
 // broker running.
 type Records struct {
 	Resources   []schema.Resource // services that run the servers as processes; empty if the servers are modules
-	Registry    inventory.Registry
+	Registry    reconcile.Registry
 	Assignments []api.Assignment
 	Secrets     []reconcile.GivenSecret
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -23,14 +24,15 @@ func TestAssembleCopiesAShippedProgramOnlyToItsModules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	programSource := regexp.MustCompile(`/(?:internal/programs|cmd/mesh-(?:netboot|vm)/internal)/(\w+)/`)
 	got := map[string][]string{}
 	for file := range strings.Lines(files) {
-		directory, source, found := strings.Cut(file, "/internal/programs/")
-		program, _, _ := strings.Cut(source, "/")
-		if !found || program == "provider" { // the providers share it
+		match := programSource.FindStringSubmatch(file)
+		if match == nil || match[1] == "provider" { // the providers share it
 			continue
 		}
-		if module := strings.Split(directory, "/")[1]; !slices.Contains(got[program], module) {
+		program := match[1]
+		if module := strings.Split(file, "/")[1]; !slices.Contains(got[program], module) {
 			got[program] = append(got[program], module)
 		}
 	}

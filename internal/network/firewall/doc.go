@@ -26,7 +26,7 @@
 //   - It drops and does not reject: a joining node's repeated SYN then succeeds as soon as it is admitted.
 //   - The host adds a port before it starts the server, and stores the rules for a unit that runs before the engine at boot.
 //
-// Package reconcile/internal/network/admission explains how hosts learn the addresses.
+// Package reconcile/internal/protocol/admission explains how hosts learn the addresses.
 //
 // # Public ports
 //

@@ -55,6 +55,6 @@
 //     it is part of the consumers' container definitions.
 //   - Enabling TLS issues new logins, like a rotation, so running replicas keep working until they are deployed.
 //
-// The controller's side is in packages reconcile/compose and reconcile/secrets. docs/reference/compatibility.md lists
+// The controller's side is in packages reconcile/compose and reconcile/internal/model/secrets. docs/reference/compatibility.md lists
 // the effects of rolling back the controller or the provisioner.
 package postgres

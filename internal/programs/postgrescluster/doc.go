@@ -6,7 +6,7 @@
 //	recover  restarts the cluster from this member, after the others are lost
 //
 // Patroni chooses the leader through etcd, and PostgreSQL replicates. This program only starts them, and makes etcd's members
-// follow the module's nodes. Package reconcile/internal/data/dbcluster describes the controller's side.
+// follow the module's nodes. Package reconcile/internal/protocol/dbcluster describes the controller's side.
 //
 // # Why no write is lost
 //

@@ -19,7 +19,7 @@
 //     secret.
 //   - Package net/http provides all of HTTP/2, so the host links no further library.
 //
-// Package reconcile/internal/network/streams explains how a stream is opened and authorised.
+// Package reconcile/internal/machines/streams explains how a stream is opened and authorised.
 package stream
 
 import (

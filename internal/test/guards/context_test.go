@@ -11,13 +11,13 @@ import (
 
 // contextValues maps each file that may store a value in a context to its reason.
 var contextValues = map[string]string{
-	"catalogue/source/gitserve/secure.go":               "net/http passes a connection to its handler only in the context",
-	"internal/network/ingress/balancer.go":              "net/http passes a connection to its handler only in the context",
-	"internal/git/dial.go":                              "go-git passes only the context to its dialer",
-	"internal/store/count.go":                           "pgx passes only the context to its tracer",
-	"registry/upstream.go":                              "released API",
-	"reconcile/internal/network/admission/admission.go": "the client's address describes the HTTP request",
-	"reconcile/internal/network/streams/session.go":     "the package passes an HTTP connection to its own methods, which refuse a call without one",
+	"catalogue/source/gitserve/secure.go":                "net/http passes a connection to its handler only in the context",
+	"internal/network/ingress/balancer.go":               "net/http passes a connection to its handler only in the context",
+	"internal/git/dial.go":                               "go-git passes only the context to its dialer",
+	"internal/store/count.go":                            "pgx passes only the context to its tracer",
+	"registry/upstream.go":                               "released API",
+	"reconcile/internal/protocol/admission/admission.go": "the client's address describes the HTTP request",
+	"reconcile/internal/machines/streams/session.go":     "the package passes an HTTP connection to its own methods, which refuse a call without one",
 }
 
 // No signature shows a value in a context, and a call that lacks it silently behaves otherwise.
@@ -37,7 +37,7 @@ func TestContextsCarryNoControlValues(t *testing.T) {
 	}
 	for _, file := range found {
 		if contextValues[file] == "" {
-			t.Errorf("%s stores a value in a context; pass an argument, or add a field in reconcile/internal/parent", file)
+			t.Errorf("%s stores a value in a context; pass an argument, or add a field in reconcile/internal/contract/parent", file)
 		}
 	}
 	for file := range contextValues {

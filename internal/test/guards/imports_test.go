@@ -29,7 +29,8 @@ var onlyImportedBy = []struct {
 	{"github.com/compose-spec/compose-go/v2", []string{"internal/project/composefile", "reconcile/host"},
 		"one package reads Compose files, and the host their env files"},
 	{"github.com/moby/buildkit/client", []string{"builder/internal/"}, "only the builder talks to buildkitd"},
-	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/test/testenv", "genesis/", "internal/programs/postgres"},
+	{"github.com/jackc/pgx/v5", []string{"catalogue/", "reconcile/", "internal/store", "internal/work", "internal/test/testenv",
+		"genesis/", "internal/programs/postgres"},
 		"the database belongs to catalogue and controller; genesis and the provisioner create roles"},
 	{"github.com/rabbitmq/amqp091-go", []string{"internal/bus"}, "one package speaks AMQP"},
 	{"github.com/google/go-containerregistry", []string{"registry/", "builder/internal/", "internal/install/carried"},
@@ -39,11 +40,11 @@ var onlyImportedBy = []struct {
 		"one package speaks git; two read what it fetched, and two turn a directory into a commit"},
 	{"github.com/coreos/go-systemd/v22", []string{"reconcile/host/systemd"}, "one package speaks to systemd"},
 	{"github.com/moby/moby", []string{"builder/engine/", "reconcile/host/engine/", "builder/buildertest"}, "engines are used through one interface"},
-	{"github.com/insomniacslk/dhcp", []string{"internal/programs/netboot/"}, "only a site speaks DHCP"},
-	{"github.com/pin/tftp/v3", []string{"internal/programs/netboot/"}, "only a site speaks TFTP"},
-	{"github.com/stmcginnis/gofish", []string{"internal/programs/netboot/"}, "only a site calls BMCs"},
-	{"github.com/bougou/go-ipmi", []string{"internal/programs/netboot/"}, "only a site calls BMCs"},
-	{"github.com/diskfs/go-diskfs", []string{"internal/programs/netboot/"}, "only the ramdisk writes partitions"},
+	{"github.com/insomniacslk/dhcp", []string{"cmd/mesh-netboot/internal/netboot/"}, "only a site speaks DHCP"},
+	{"github.com/pin/tftp/v3", []string{"cmd/mesh-netboot/internal/netboot/"}, "only a site speaks TFTP"},
+	{"github.com/stmcginnis/gofish", []string{"cmd/mesh-netboot/internal/netboot/"}, "only a site calls BMCs"},
+	{"github.com/bougou/go-ipmi", []string{"cmd/mesh-netboot/internal/netboot/"}, "only a site calls BMCs"},
+	{"github.com/diskfs/go-diskfs", []string{"cmd/mesh-netboot/internal/netboot/"}, "only the ramdisk writes partitions"},
 	{"github.com/charmbracelet", []string{"reconcile/internal/observe/dashboard/screen"}, "one package guards the terminal emulator against its input"},
 	{"charm.land/cvt", []string{"reconcile/internal/observe/dashboard/screen"}, "one package guards the terminal emulator against its input"},
 	{"github.com/coder/websocket", []string{"reconcile/internal/observe/dashboard"}, "only the dashboard's terminal uses WebSockets"},
@@ -163,11 +164,9 @@ func meshDependencies(p goPackage, patterns ...string) (found []string) {
 
 // The top-level internal directory is shared by all components, so it must not depend on any of them.
 func TestSharedPackagesLinkNoComponent(t *testing.T) {
-	// These programs are components themselves, and speak the controller's protocol for commands.
-	machinePrograms := []string{"internal/programs/netboot/", "internal/programs/vm/"}
-	components := append([]string{"reconcile/", "builder/", "registry/", "catalogue/", "genesis/", "controller/"}, machinePrograms...)
+	components := []string{"reconcile/", "builder/", "registry/", "catalogue/", "genesis/", "controller/", "cmd/"}
 	for name, p := range listPackages(t) {
-		if !matchesPattern(name, "internal/") || matchesPattern(name, "internal/test/") || matchesAny(name, machinePrograms) {
+		if !matchesPattern(name, "internal/") || matchesPattern(name, "internal/test/") {
 			continue
 		}
 		if found := meshDependencies(p, components...); found != nil {
@@ -244,14 +243,17 @@ var contract = []string{module + "reconcile/extension", module + "reconcile/api"
 // These built-in extensions use only the API that is available to plugins.
 func TestExtensionsImportOnlyTheContract(t *testing.T) {
 	all := listPackages(t)
-	for _, name := range []string{"nodes", "tenancy", "quorum", "iam", "events", "fleet", "rollout", "audit", "auditsinks"} {
-		p, ok := all["reconcile/"+name]
+	for _, name := range []string{
+		"model/nodehealth", "access/tenancy", "access/approvals", "access/iam", "events/events", "observe/drift", "release/rollout",
+		"access/audit", "access/auditsinks",
+	} {
+		p, ok := all["reconcile/internal/"+name]
 		if !ok {
-			t.Errorf("there is no package reconcile/%s", name)
+			t.Errorf("there is no package reconcile/internal/%s", name)
 		}
 		for _, imported := range p.Imports {
 			if strings.HasPrefix(imported, module) && !slices.Contains(contract, imported) {
-				t.Errorf("reconcile/%s imports %s, which is outside the public contract", name, imported)
+				t.Errorf("%s imports %s, which is outside the public contract", name, imported)
 			}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +25,9 @@ const (
 
 // styleFault identifies a fault by its text, so that it stays exempt when its code moves.
 type styleFault struct{ remedy, text string }
+
+// packageName matches the paths and qualifiers that change when a package moves.
+var packageName = regexp.MustCompile(`(\b[a-z-]+/)+[a-z]+|\b[a-z]+\.`)
 
 type styleFaults map[styleFault][]token.Position
 
@@ -47,7 +51,7 @@ func TestNewCodeHasOneStepOnEachLine(t *testing.T) {
 	}
 	for fault, places := range faults {
 		if len(places) > len(exempt[fault]) {
-			t.Errorf("%v: %s: %.80s", withoutFilesOf(places, exempt[fault]), fault.remedy, fault.text)
+			t.Errorf("%v: %s", withoutFilesOf(places, exempt[fault]), fault.remedy)
 		}
 	}
 }
@@ -106,7 +110,7 @@ func (f styleFaults) addFile(t *testing.T, name string, source []byte) {
 	}
 	lines := strings.Split(string(source), "\n")
 	add := func(remedy string, line int) {
-		fault := styleFault{remedy, strings.Join(strings.Fields(lines[line-1]), " ")}
+		fault := styleFault{remedy, strings.Join(strings.Fields(packageName.ReplaceAllString(lines[line-1], "")), " ")}
 		f[fault] = append(f[fault], token.Position{Filename: name, Line: line})
 	}
 	tagged := map[int]bool{} // a struct's tag cannot be wrapped

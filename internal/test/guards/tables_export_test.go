@@ -95,7 +95,7 @@ func TestEachTableIsExportedOrOmittedWithAReason(t *testing.T) {
 		}
 		for _, table := range text.findDatabaseObjectNames(createTable) {
 			if _, listed := found[table]; !listed {
-				t.Errorf("%s creates %s; export it in reconcile/state, or add it to omittedTables", text.file, table)
+				t.Errorf("%s creates %s; export it in reconcile/internal/workflows/state, or add it to omittedTables", text.file, table)
 			}
 			found[table] = true
 		}

@@ -45,8 +45,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "a guest's endless report fills its supervisor's memory",
-		file: "internal/programs/vm/agent/cloudinit.go", check: "io.LimitReader(output, MaxReport)", without: "output",
-		pkg: "internal/programs/vm/agent/", test: "TestCloudInitReportIsLimited",
+		file: "cmd/mesh-vm/internal/vm/agent/cloudinit.go", check: "io.LimitReader(output, MaxReport)", without: "output",
+		pkg: "cmd/mesh-vm/internal/vm/agent/", test: "TestCloudInitReportIsLimited",
 	},
 	{
 		name: "a tenant's deletion removes a module that another tenant runs",
@@ -65,8 +65,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "a pool unassigns an operator's module",
-		file: "reconcile/inventory/assign.go", check: `assignment.Pool = ""`, without: "",
-		pkg: "reconcile/capacity/", test: "TestPoolModulesFollowItsNodes",
+		file: "reconcile/internal/model/inventory/assign.go", check: `assignment.Pool = ""`, without: "",
+		pkg: "reconcile/internal/model/capacity/", test: "TestPoolModulesFollowItsNodes",
 	},
 	{
 		name: "copies share a writable volume without consent",
@@ -90,13 +90,13 @@ var mutants = []mutant{
 	},
 	{
 		name: "a mail server gets the password without TLS",
-		file: "reconcile/events/mail.go", check: `localRelay := s.token == "" &&`, without: "localRelay :=",
-		pkg: "reconcile/events/", test: "TestSendMail",
+		file: "reconcile/internal/events/events/mail.go", check: `localRelay := s.token == "" &&`, without: "localRelay :=",
+		pkg: "reconcile/internal/events/events/", test: "TestSendMail",
 	},
 	{
 		name: "a forge gets the statuses of another repository",
-		file: "reconcile/events/receiver.go", check: "found && to.coversRepository(status.repository)", without: "found",
-		pkg: "reconcile/events/", test: "TestForgesGetTheStatusesOfTheirRepository",
+		file: "reconcile/internal/events/events/receiver.go", check: "found && to.coversRepository(status.repository)", without: "found",
+		pkg: "reconcile/internal/events/events/", test: "TestForgesGetTheStatusesOfTheirRepository",
 	},
 	{
 		name: "the registry accepts a revoked token",
@@ -145,7 +145,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a node's signature admits any address",
-		file: "reconcile/inventory/admission_methods.go", check: "if in.Source != source {", without: "if false {",
+		file: "reconcile/internal/model/inventory/admission_methods.go", check: "if in.Source != source {", without: "if false {",
 		pkg: "reconcile/", test: "TestHostsLearnWhichMachinesAreAdmitted",
 	},
 	{
@@ -185,17 +185,17 @@ var mutants = []mutant{
 	},
 	{
 		name: "a push sends the build of a pull request",
-		file: "reconcile/builds/purpose.go", check: "return purposeCandidate, nil", without: "return purposePush, nil",
+		file: "reconcile/internal/artifacts/builds/purpose.go", check: "return purposeCandidate, nil", without: "return purposePush, nil",
 		pkg: "cmd/mesh/", test: "TestPushSendsOnlyTheDesiredCommit",
 	},
 	{
 		name: "a push sends the build of a cancelled deploy",
-		file: "reconcile/internal/release/operations/build.go", check: "!cancelled && !expired", without: "!cancelled || !expired",
+		file: "reconcile/internal/workflows/operations/build.go", check: "!cancelled && !expired", without: "!cancelled || !expired",
 		pkg: "cmd/mesh/", test: "TestPushSendsOnlyTheDesiredCommit",
 	},
 	{
 		name: "a preview's build gets private variables",
-		file: "reconcile/builds/variables.go", check: "!environment.Preview", without: `environment.Name != ""`,
+		file: "reconcile/internal/artifacts/builds/variables.go", check: "!environment.Preview", without: `environment.Name != ""`,
 		pkg: "cmd/mesh/", test: "TestChangedBuildVariableRebuildsTheDeployedCommit",
 	},
 	{
@@ -250,7 +250,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a removal ignores the failure of its restore point",
-		file: "reconcile/internal/release/operations/remove_point.go", check: `case status.Failure != "":`, without: "case false:",
+		file: "reconcile/internal/workflows/operations/remove_point.go", check: `case status.Failure != "":`, without: "case false:",
 		pkg: appbackup, test: "TestRemovalDeletesOnlyWhatItHasSaved",
 	},
 	{
@@ -270,7 +270,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a failed change of config ships with the next deploy",
-		file: "reconcile/internal/release/operations/change.go", check: "c.Applied.undo(ctx, ext, tx, op.Module)", without: "error(nil)",
+		file: "reconcile/internal/workflows/operations/change.go", check: "c.Applied.undo(ctx, ext, tx, op.Module)", without: "error(nil)",
 		pkg: "cmd/mesh/", test: "TestDeployCarriesItsConfigChange",
 	},
 	{

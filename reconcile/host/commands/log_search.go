@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/engine"
 	"github.com/mesh-control/mesh/reconcile/host/internal/logarchive"
-	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/copies"
 )
 
 // LogSearch reads the logs of earlier releases. Only package host can create one.

@@ -10,7 +10,7 @@
 //
 // The token pins the CA, and the machine requires the name controller.mesh. The certificate can be renewed meanwhile,
 // and no other server of the mesh is accepted. Nodes get no client certificate: the broker uses an account and the
-// registry a token. Package reconcile/inventory has the controller's side.
+// registry a token. Package reconcile/internal/model/inventory has the controller's side.
 package join
 
 import (

@@ -1,7 +1,7 @@
-// Package access groups the controller's code that decides who may use a mesh. Operators, roles and tokens are in the public
-// package iam.
+// Package access groups the controller's code that decides who may do what.
 //
-//   - signin signs browsers in to the dashboard.
-//   - departure and requesters end what an operator has started when that operator loses access.
-//   - keychange replaces a mesh's keys, exposure reports servers that are too open, and loadedplugins notices a missing plugin.
+//   - iam has operators, roles and tokens, tenancy the tenants, and signin the dashboard's sessions.
+//   - approvals holds a disruptive command until other operators approve it.
+//   - audit seals the audit log, and auditsinks forwards it.
+//   - requesters stops the work of an operator who has lost access, and loadedplugins notices a missing plugin.
 package access

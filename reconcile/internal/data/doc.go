@@ -1,7 +1,5 @@
-// Package data groups the controller's code that keeps modules' data safe. It has no code of its own.
+// Package data groups the controller's code that keeps data safe.
 //
-//   - appbackup backs data up, and restores and moves it. Other extensions ask for a restore point through restorepoint.
-//   - moduledata records where data is, and datagate tells a host that has booted whether its copy is current.
-//   - workerpaths decides which containers share a kept path.
-//   - dbcluster is the controller's side of the replicated PostgreSQL.
+//   - backup writes and loads the mesh's own state.
+//   - appbackup backs up, restores and moves the data of modules, and recovers them with a lost mesh.
 package data

@@ -1,7 +1,6 @@
-// Package machines groups the controller's code that adds machines to a mesh. Nodes and their tokens are in the public package
-// inventory.
+// Package machines groups the controller's code that acts on machines, apart from their declarations.
 //
-//   - baremetal installs, erases and powers physical machines, and cloudjoin writes the user data that joins a rented one.
+//   - dispatch sends a host a command, such as for logs, and streams connects an operator for exec, port-forward, ssh and console.
+//   - baremetal installs, erases and powers physical machines, and sandboxes hands out disposable virtual ones.
 //   - controlplane adds nodes to the control plane and removes them.
-//   - sandboxes hands out disposable copies of virtual machines.
 package machines

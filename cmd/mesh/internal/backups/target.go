@@ -12,10 +12,10 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/install/external"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // KeyFileHelp is the help of --key-file.
@@ -99,6 +99,6 @@ func PrintBackupPolicy(a *cli.App, policy api.BackupPolicy) {
 }
 
 // ReadRecoveryKey reads the recovery key from a file, or from standard input if name is "-".
-func ReadRecoveryKey(ctx context.Context, a *cli.App, name string) (archive.Key, error) {
-	return cli.ReadWithTimeout(ctx, a, "the recovery key", func() (archive.Key, error) { return archive.ReadKeyFile(name, a.Stdin) })
+func ReadRecoveryKey(ctx context.Context, a *cli.App, name string) (backupfile.Key, error) {
+	return cli.ReadWithTimeout(ctx, a, "the recovery key", func() (backupfile.Key, error) { return backupfile.ReadKeyFile(name, a.Stdin) })
 }

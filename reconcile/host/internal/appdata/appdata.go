@@ -21,7 +21,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/host/internal/mirror"
-	"github.com/mesh-control/mesh/reconcile/internal/data/backupindex"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/backupindex"
 )
 
 // Machine gives access to a node's data.

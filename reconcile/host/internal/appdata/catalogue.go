@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // repositoryAttempts is how often the hosted repositories are saved while pushes change them.
@@ -26,7 +26,7 @@ func (m meshCopier) saveCatalogueKey(ctx context.Context) (api.BackupPart, error
 		return m.part, err
 	}
 	return m.saveStream(ctx, m.part, func(_ context.Context, w io.Writer) error {
-		file, err := archive.Create(w, m.access.Recipient, m.Time)
+		file, err := backupfile.Create(w, m.access.Recipient, m.Time)
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/internal/data/backupindex"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/backupindex"
 )
 
 // storedBackup returns the index that a [command.BackupRecord] writes.

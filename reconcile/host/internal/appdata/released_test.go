@@ -7,17 +7,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/test/released"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 func TestBackupOfEachReleaseRestores(t *testing.T) {
 	t.Parallel()
 	released.Each(t, 2, func(t *testing.T, data released.Data) {
-		key, err := archive.ReadKeyFile(data.Path(released.KeyFile), nil)
+		key, err := backupfile.ReadKeyFile(data.Path(released.KeyFile), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

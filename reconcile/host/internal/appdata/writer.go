@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/internal/data/backupindex"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/backupindex"
 )
 
 // claimTarget makes the task write as the target's writer. It returns the writer instead if that is another mesh.

@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testidp"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/access/iam"
 	"github.com/mesh-control/mesh/reconcile/simulator"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/access/iam"
 )
 
 // operatorPrefix starts the operator name of every OIDC user. `mesh operator add` rejects names with a colon.

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/access/iam"
 )
 
 var errNoProvider = &api.Error{Code: api.CodeNotFound, Message: "no OIDC provider is configured", Remedy: "see mesh oidc set --help"}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/access/iam"
 )
 
 func listSessions(ctx context.Context, c *extension.MethodContext, _ api.None) (out api.SessionListOut, err error) {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -39,7 +39,7 @@ func TestModuleAdministratorRestoresAMissingDatabaseOnlyOnItsServer(t *testing.T
 	m := newReplicatedMesh(t)
 	m.wantSuccess(do(m, api.BackupStart, api.BackupModuleIn{Module: "shop"}).Runs[0])
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
-		return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: "n2"}, false)
+		return PrepareRecovery(ctx, m.Context(), tx, backupfile.Summary{Node: "n2"}, false)
 	})
 	m.exec(`INSERT INTO mesh.operators (name, token_sha256, actions) VALUES ('owner', sha256('token'), '{}')`)
 	m.exec(`INSERT INTO mesh.grants (operator, role, scope, granted_by) VALUES ('owner', 'admin', 'module/shop', '')`)

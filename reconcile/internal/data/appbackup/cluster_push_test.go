@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 )
 
 func TestPushUpdatesOneMemberAtATime(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -204,7 +204,7 @@ func (r runner) checkCommand(ctx context.Context, tx pgx.Tx, s *step) (result []
 }
 
 func (r runner) checkReachable(ctx context.Context, tx pgx.Tx, s *step) error {
-	unreachable, err := nodes.Unreachable(ctx, tx)
+	unreachable, err := nodehealth.Unreachable(ctx, tx)
 	if err != nil {
 		return err
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/model/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 )
 
 // FindDatabase returns the grant for a stream to a module's database, and the node that can serve it.

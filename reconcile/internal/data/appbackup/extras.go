@@ -9,9 +9,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/backupindex"
-	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/backupindex"
 	"github.com/mesh-control/mesh/schema"
 )
 

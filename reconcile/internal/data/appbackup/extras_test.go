@@ -8,7 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/internal/data/backupindex"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/backupindex"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -19,25 +19,25 @@ import (
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/builds"
-	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/delivery"
-	"github.com/mesh-control/mesh/reconcile/dispatch"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/access/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/access/tenancy"
+	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
+	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
+	"github.com/mesh-control/mesh/reconcile/internal/machines/dispatch"
+	"github.com/mesh-control/mesh/reconcile/internal/model/capacity"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
+	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
-	storedoperations "github.com/mesh-control/mesh/reconcile/internal/release/operations"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/release/removal"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
-	"github.com/mesh-control/mesh/reconcile/secrets"
+	storedoperations "github.com/mesh-control/mesh/reconcile/internal/workflows/operations"
 	"github.com/mesh-control/mesh/reconcile/simulator"
-	"github.com/mesh-control/mesh/reconcile/tenancy"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -180,7 +180,7 @@ func (m *mesh) extensions() []extension.Extension {
 	inventoryExt := inventory.New(inventory.Config{Admin: bus.Admin{URL: broker.URL}}).Extension()
 	inventoryExt.SelfCheck = nil
 	others := []extension.Extension{
-		nodes.Extension(), withoutBroker(inventoryExt), capacityExt.Extension(), tenancy.ExtensionWith(storedoperations.DescribeTenant),
+		nodehealth.Extension(), withoutBroker(inventoryExt), capacityExt.Extension(), tenancy.ExtensionWith(storedoperations.DescribeTenant),
 		iam.Extension(), secretStore.Extension(),
 		{
 			Name: "builds", Migrations: builds.Migrations(),

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -92,7 +93,7 @@ func TestRenamedModuleGetsTheSecretsOfItsData(t *testing.T) {
 		t.Errorf("error without the permission to reveal secrets = %v, want it named", err)
 	}
 	var err error
-	in.Secrets, err = recoveryKey.Reseal("shop", do(m, api.BackupRestore, rehearsal).Secrets)
+	in.Secrets, err = apiclient.Reseal(recoveryKey, "shop", do(m, api.BackupRestore, rehearsal).Secrets)
 	m.check(err)
 
 	m.broken = "n4 start store"

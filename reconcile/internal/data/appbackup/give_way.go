@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
 )
 
 // MakeWay implements [restorepoint.Service].
@@ -72,7 +72,7 @@ func (r *run) giveWay(ctx context.Context, c *extension.Context, tx pgx.Tx) (blo
 			return false, err
 		}
 	}
-	unreachable, err := nodes.Unreachable(ctx, tx)
+	unreachable, err := nodehealth.Unreachable(ctx, tx)
 	if err != nil {
 		return false, err
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
 )
 
 // removalRequest is a removal that the operator has started.

@@ -17,9 +17,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/backupindex"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
-	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/backupindex"
 )
 
 // retiredTarget holds the [api.BackupTargetIn] of a location from before the mesh's keys were replaced. Mesh only reads from it.

@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -39,7 +39,7 @@ func eraseByOperator(ctx context.Context, c *extension.MethodContext, in api.Bac
 	if len(points) == 0 {
 		return out, missing
 	}
-	unreachable, err := nodes.Unreachable(ctx, c.Tx)
+	unreachable, err := nodehealth.Unreachable(ctx, c.Tx)
 	if err != nil {
 		return out, err
 	}

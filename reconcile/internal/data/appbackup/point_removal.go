@@ -14,12 +14,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
-	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/reconcile/internal/release/restorepoint"
 	"github.com/mesh-control/mesh/schema"
 )
 

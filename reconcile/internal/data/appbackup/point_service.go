@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
+	"github.com/mesh-control/mesh/reconcile/internal/release/restorepoint"
 )
 
 // Points implements [restorepoint.Service]. Each point is written by a run with the same ID.

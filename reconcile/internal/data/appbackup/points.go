@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/release/restorepoint"
 )
 
 // storedPoint is a row of mesh.restore_points.

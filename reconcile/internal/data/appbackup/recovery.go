@@ -9,13 +9,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/recovery"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
 )
 
 var errNoRecovery = &api.Error{
@@ -100,7 +100,7 @@ func checkRecovery(ctx context.Context, q extension.Queryer) (_ []api.Finding, w
 // PrepareRecovery stops the modules whose data was on the first node. For a recovery from a target, it also records what each node
 // ran. The installer calls it on a database that it has just loaded, which still has that node's last declaration and report. No
 // controller can therefore start a module without its data.
-func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from archive.Summary, fromTarget bool) error {
+func PrepareRecovery(ctx context.Context, c *extension.Context, tx pgx.Tx, from backupfile.Summary, fromTarget bool) error {
 	holds, err := moduledata.Holds(ctx, tx)
 	if err != nil {
 		return err

@@ -9,11 +9,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -23,7 +23,7 @@ func (m *mesh) recoverFromFile(first string) {
 	m.backUpMesh()()
 	m.wipe(first)
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
-		m.check(PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: first}, false))
+		m.check(PrepareRecovery(ctx, m.Context(), tx, backupfile.Summary{Node: first}, false))
 		m.check(abandonRuns(ctx, nil, tx, extension.Restore{})) // the installer runs the hooks afterwards
 		_, err := m.config.Delivery.Send(ctx, m.Context(), tx, delivery.Update{
 			Node: first, Edit: func(delivery.Pushed) (splice.State, error) { return splice.Empty(first), nil },

@@ -12,14 +12,15 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -37,7 +38,7 @@ func (m *mesh) backUpForRecovery(modules ...string) (lose func(first string)) {
 	return func(first string) {
 		restoreMesh()
 		m.inTx(func(ctx context.Context, tx pgx.Tx) error {
-			return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: first, Made: made}, true)
+			return PrepareRecovery(ctx, m.Context(), tx, backupfile.Summary{Node: first, Made: made}, true)
 		})
 		m.wipe(first)
 		m.log = nil
@@ -168,7 +169,7 @@ func TestRecoverySendsNoNewMachineTheHostOfAnEarlierRelease(t *testing.T) {
 				if _, err := tx.Exec(ctx, `UPDATE mesh.nodes SET protocol = $1 WHERE name = 'n2'`, test.protocol); err != nil {
 					return err
 				}
-				return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: "n1", Made: m.Now()}, true)
+				return PrepareRecovery(ctx, m.Context(), tx, backupfile.Summary{Node: "n1", Made: m.Now()}, true)
 			})
 			m.wipe("n2")
 			do(m, api.BackupRestore, recoverLost("n1,n2"))
@@ -292,7 +293,7 @@ func TestLongRecoveryGivesAReplacedNodeTheVersionAndSecretsOfItsData(t *testing.
 	})
 	m.wantRecovery(api.RunRunning, "deferred shop: waiting for the recovery's command to open its secrets")
 	run, in := do(m, api.BackupRunShow, api.BackupRunRef{Module: api.MeshBackups, ID: recovery.Run}), recoverLost("n2")
-	in.Secrets, err = recoveryKey.Reseal(run.Module, run.Secrets)
+	in.Secrets, err = apiclient.Reseal(recoveryKey, run.Module, run.Secrets)
 	m.check(err)
 	do(m, api.BackupRestore, in)
 	m.wantRecovery(api.RunSucceeded, "done shop: running, with its data")

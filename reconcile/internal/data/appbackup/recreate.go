@@ -14,10 +14,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 // recreation makes a relocation first bring back a removed module. The module is stopped and counts as incomplete from the

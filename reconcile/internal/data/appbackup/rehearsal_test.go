@@ -10,12 +10,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/internal/test/history"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -36,7 +36,7 @@ func (m *mesh) startRehearsal(restoreMesh func(), first string) {
 		if err := inventory.KeepOnlyNode(ctx, tx, first); err != nil {
 			return err
 		}
-		return PrepareRecovery(ctx, m.Context(), tx, archive.Summary{Node: first, Made: m.Now()}, true)
+		return PrepareRecovery(ctx, m.Context(), tx, backupfile.Summary{Node: first, Made: m.Now()}, true)
 	})
 	m.restartController()
 	m.wipe(first)

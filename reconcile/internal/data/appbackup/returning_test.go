@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/data/datagate"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/datagate"
 )
 
 type returnEvent struct {

@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
+	"github.com/mesh-control/mesh/reconcile/internal/release/restorepoint"
 )
 
 // run is a row of mesh.backup_runs.

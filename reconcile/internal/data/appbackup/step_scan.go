@@ -6,7 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/internal/data/backupindex"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/backupindex"
 )
 
 // scanStep reads the list of a module's backups from the target.

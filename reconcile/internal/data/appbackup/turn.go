@@ -12,13 +12,13 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
+	"github.com/mesh-control/mesh/reconcile/internal/model/queue"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
-	"github.com/mesh-control/mesh/reconcile/internal/release/queue"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
 )
 
 // request is a restore or move as the operator asked for it.
@@ -172,7 +172,7 @@ func (r *run) abandon(cause string) {
 
 // obstacle names what the run is waiting for, or returns "".
 func (r *run) obstacle(ctx context.Context, q extension.Queryer) (string, error) {
-	unreachable, err := nodes.Unreachable(ctx, q)
+	unreachable, err := nodehealth.Unreachable(ctx, q)
 	if err != nil {
 		return "", err
 	}

@@ -11,15 +11,15 @@ import (
 	"github.com/mesh-control/mesh/catalogue"
 	"github.com/mesh-control/mesh/internal/git/upload"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/builds"
-	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
+	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
-	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
 // captureVersion records a module's deployed or last version under the ID of a backup or restore point, unless that has one.

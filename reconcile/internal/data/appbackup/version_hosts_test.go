@@ -10,18 +10,18 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/protocol/escrow"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/registry"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // recoveryKey is the key that the simulated hosts have pinned.
-var recoveryKey, _ = archive.NewKey()
+var recoveryKey, _ = backupfile.NewKey()
 
 // registryClient returns a client of a registry that has every recorded build, unless it is lost.
 func (m *mesh) registryClient(context.Context, extension.Queryer) (*registry.Client, error) {

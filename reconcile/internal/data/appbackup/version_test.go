@@ -13,10 +13,11 @@ import (
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -175,7 +176,7 @@ func TestSecretsFollowTheDataToAnotherNode(t *testing.T) {
 	rehearsal := move
 	rehearsal.DryRun = true
 	var err error
-	move.Secrets, err = recoveryKey.Reseal("shop", do(m, api.BackupMove, rehearsal).Secrets)
+	move.Secrets, err = apiclient.Reseal(recoveryKey, "shop", do(m, api.BackupMove, rehearsal).Secrets)
 	m.check(err)
 	m.wantEnd(do(m, api.BackupMove, move), api.RunSucceeded)
 	m.wantShop("after the move", "n3", want)

@@ -15,13 +15,13 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/dispatch"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/iam"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/quorum"
+	"github.com/mesh-control/mesh/reconcile/internal/access/approvals"
+	"github.com/mesh-control/mesh/reconcile/internal/access/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/access/tenancy"
+	"github.com/mesh-control/mesh/reconcile/internal/machines/dispatch"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/simulator"
-	"github.com/mesh-control/mesh/reconcile/tenancy"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -62,7 +62,7 @@ func newMesh(t *testing.T, plugins ...extension.Extension) *mesh {
 	nodes.Start, nodes.Stop, nodes.Reconcilers, nodes.SelfCheck, nodes.AfterRestore, nodes.References = nil, nil, nil, nil, nil, nil
 	nodes.Catalog.Actions = append(nodes.Catalog.Actions, api.NodeList.Action)
 	m := &mesh{t: t, failures: map[string]string{}, Simulation: simulator.New(t, extension.Config{
-		Extensions: []extension.Extension{nodes, tenancy.Extension(), quorum.Extension(1), iam.Extension(), commands, Extension()},
+		Extensions: []extension.Extension{nodes, tenancy.Extension(), approvals.Extension(1), iam.Extension(), commands, Extension()},
 		Plugins:    append(plugins, extension.Plugin("acme", extension.Extension{Profiles: []extension.Profile{{Name: "gpu", Image: imageSource}}})),
 	})}
 	m.disks = []api.HardwareDisk{

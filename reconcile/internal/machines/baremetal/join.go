@@ -11,7 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 )
 
 // installed reports whether the machine runs its new system, so that the operation no longer needs the site.

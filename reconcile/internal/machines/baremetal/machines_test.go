@@ -22,7 +22,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/tenancy"
+	"github.com/mesh-control/mesh/reconcile/internal/access/tenancy"
 )
 
 var r1, inspectR1 = api.MachineRef{Name: "r1"}, api.MachineInspectIn{Name: "r1"}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/machines/cloudinit"
 	"github.com/mesh-control/mesh/internal/protocol/netboot"
-	"github.com/mesh-control/mesh/reconcile/internal/machines/cloudjoin"
+	"github.com/mesh-control/mesh/reconcile/internal/model/cloudjoin"
 )
 
 // maxOutput limits the bytes of a profile's output that a failed operation stores.

@@ -13,16 +13,16 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/capacity"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/delivery"
-	"github.com/mesh-control/mesh/reconcile/dispatch"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/access/tenancy"
+	"github.com/mesh-control/mesh/reconcile/internal/machines/dispatch"
+	"github.com/mesh-control/mesh/reconcile/internal/model/capacity"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
 	"github.com/mesh-control/mesh/reconcile/simulator"
-	"github.com/mesh-control/mesh/reconcile/tenancy"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -47,7 +47,7 @@ func newMesh(t *testing.T, parts ...extension.Part) *mesh {
 		{Name: "inventory", Migrations: inventory.Migrations(), Catalog: extension.Catalog{
 			Actions: []string{"mesh:nodes:read"}, ResourceTypes: []string{"module", "node"},
 		}},
-		{Name: "node-controllers", Migrations: nodes.Extension().Migrations}, scheduler.Extension(), tenancy.Extension(),
+		{Name: "node-controllers", Migrations: nodehealth.Extension().Migrations}, scheduler.Extension(), tenancy.Extension(),
 		{Name: "delivery", Migrations: delivery.Migrations(), Reconcilers: []extension.Reconciler{compose}}, commands, jobs.Extension(), Extension(),
 	}})}
 	m.exec(`

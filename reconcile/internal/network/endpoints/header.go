@@ -8,7 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 )
 
 // headerTTL is how long the list of controllers is cached, and also limits the query that reloads it.

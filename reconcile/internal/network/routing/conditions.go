@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
-	"github.com/mesh-control/mesh/reconcile/internal/network/routeconditions"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/protection"
+	"github.com/mesh-control/mesh/reconcile/internal/model/routeconditions"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -250,7 +250,7 @@ func TestMigrationReleasesGuardsAndOpensNoRoute(t *testing.T) {
 	const passwords = "guarded=team plain=team"
 	wantUsers("operator_passwords WHERE NOT removed", passwords)
 
-	migration, err := os.ReadFile("../../../inventory/migrations/0616_release_guards.sql")
+	migration, err := os.ReadFile("../../model/inventory/migrations/0616_release_guards.sql")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
 )
 
 // retiredAccountKey holds the ACME account's previous key, until the CA has accepted the present one in its place.

@@ -13,9 +13,9 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
-	"github.com/mesh-control/mesh/reconcile/secrets"
 )
 
 // secretStore returns a store that adds no extension's prefix to names.

@@ -10,11 +10,11 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
-	"github.com/mesh-control/mesh/reconcile/internal/network/routeconditions"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/secrets"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/model/protection"
+	"github.com/mesh-control/mesh/reconcile/internal/model/routeconditions"
+	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
 )
 
 // storedPassword is like passwordSecret, with the prefix that this extension's own context adds.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
-	"github.com/mesh-control/mesh/reconcile/internal/network/routeconditions"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/protection"
+	"github.com/mesh-control/mesh/reconcile/internal/model/routeconditions"
 )
 
 // openCopies stops an environment's module, or a repository's previews, from inheriting a kind of protection from production. It returns

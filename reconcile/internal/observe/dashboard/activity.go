@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/events"
+	"github.com/mesh-control/mesh/reconcile/internal/events/events"
 )
 
 type eventRow struct {

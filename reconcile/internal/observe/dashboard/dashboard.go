@@ -11,7 +11,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/access/signin"
-	"github.com/mesh-control/mesh/reconcile/internal/network/streams"
+	"github.com/mesh-control/mesh/reconcile/internal/machines/streams"
 )
 
 // Config holds the dashboard's dependencies.

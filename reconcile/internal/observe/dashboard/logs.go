@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/internal/termtext"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
-	"github.com/mesh-control/mesh/reconcile/internal/release/copies"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/copies"
 )
 
 const (

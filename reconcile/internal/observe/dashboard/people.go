@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/iam"
+	"github.com/mesh-control/mesh/reconcile/internal/access/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/access/signin"
 )
 

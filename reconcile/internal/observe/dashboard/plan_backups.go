@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -94,7 +94,7 @@ func planRecoveryKey(r *request) (*plan, error) {
 		Title: "Create a recovery key", Verb: "Create", Back: backToBackups,
 		Steps: []planStep{{Title: "generate a key and show it once", Detail: "It is in use once you paste it into the form for the backup target."}},
 		issue: func(*request) (*issued, error) {
-			key, err := archive.NewKey()
+			key, err := backupfile.NewKey()
 			if err != nil {
 				return nil, err
 			}
@@ -132,7 +132,7 @@ func planBackupTarget(r *request) (*plan, error) {
 	if err := r.checkTarget(target); err != nil {
 		return nil, err
 	}
-	key, err := archive.ReadKey(strings.NewReader(r.value("key")))
+	key, err := backupfile.ReadKey(strings.NewReader(r.value("key")))
 	if err != nil {
 		return nil, invalidField("key", "%v", err)
 	}

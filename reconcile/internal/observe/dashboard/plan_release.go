@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
 // planDeploy builds first if the module needs it. The parameter build overrides that: yes for the head of the branch, or no.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 )
 
 // undoOffer is a restore point, on the page of the change that it precedes.

@@ -18,14 +18,14 @@ import (
 
 	"github.com/mesh-control/mesh/internal/network/ingress"
 	"github.com/mesh-control/mesh/internal/network/ingress/control"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/observe/monitoring"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/reconcile/simulator"
 )
@@ -313,13 +313,13 @@ func TestModuleHistoryIsInADatabaseMoveButNotInABackup(t *testing.T) {
 	t.Parallel()
 	m, ctx := newMesh(t, 1, 1), t.Context()
 	m.Uses(inventory.Registry{URL: "https://" + testenv.FreeAddress(t), Fingerprint: reconciletest.Digest("registry")})
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	check(t, err)
 	reconciletest.Do(m.Mesh, api.BackupKey, api.RecoveryKeyIn{Recipient: key.Recipient()})
 	var written, dumped bytes.Buffer
 	m.Transact(func(tx pgx.Tx) error { return monitoring.RecordModules(ctx, tx, time.Now()) })
 	m.Transact(func(tx pgx.Tx) error {
-		file, err := archive.Create(&dumped, key.Recipient(), time.Now())
+		file, err := backupfile.Create(&dumped, key.Recipient(), time.Now())
 		check(t, err)
 		_, err = backup.Dump(ctx, tx, file)
 		return errors.Join(err, file.Close(), backup.KeepInstallation(ctx, tx, m.Config.DeclarationKey, backup.Installation{Node: "node-0000"}))
@@ -328,14 +328,16 @@ func TestModuleHistoryIsInADatabaseMoveButNotInABackup(t *testing.T) {
 	check(t, err)
 	check(t, write.(api.File)(ctx, &written))
 	for file, want := range map[*bytes.Buffer]bool{&written: false, &dumped: true} {
-		entries, err := archive.Open(file, key)
+		entries, err := backupfile.Open(file, key)
 		check(t, err)
 		names := map[string]bool{}
 		for name, _, err := entries.Next(); err == nil; name, _, err = entries.Next() {
 			names[name] = true
 		}
 		entries.Close()
-		if history, nodes := names[archive.RowsName+"mesh.module_history"], names[archive.RowsName+"mesh.nodes"]; history != want || !nodes {
+		history := names[backupfile.RowsName+"mesh.module_history"]
+		nodes := names[backupfile.RowsName+"mesh.nodes"]
+		if history != want || !nodes {
 			t.Errorf("the file has the history: %t, and the nodes: %t; want %t and true", history, nodes, want)
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
 // listBehindNodes returns the nodes that are behind, sorted by name. A node outside the caller's scope counts only if

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 )
 
 // withChosenBuild calls compose while the module's assignments are pinned to the build that the request chose, if it chose one.

@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/release/queue"
+	"github.com/mesh-control/mesh/reconcile/internal/model/queue"
 )
 
 // entryOf returns a release's entry in its module's queue.

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/builds"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 )
 
 func (r *runner) publishEvent(ctx context.Context, event string) error {

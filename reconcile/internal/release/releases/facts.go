@@ -3,12 +3,12 @@ package releases
 import (
 	"context"
 
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
 )
 
 // meshFacts holds what a planner reads about the whole mesh. The releases that a push plans together share one read.
@@ -40,7 +40,7 @@ func readMeshFacts(ctx context.Context, q extension.Queryer, targets []string) (
 	if f.stopped, err = inventory.Stopped(ctx, q); err != nil {
 		return nil, err
 	}
-	if f.unreachable, err = nodes.Unreachable(ctx, q); err != nil {
+	if f.unreachable, err = nodehealth.Unreachable(ctx, q); err != nil {
 		return nil, err
 	}
 	if f.runningJobs, err = jobs.ActiveModules(ctx, q); err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
 )
 
 // ForgetModule deletes the finished releases of a module that has been removed, so that no later module of that name rolls

@@ -5,11 +5,11 @@ import (
 	"slices"
 
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
+	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -22,7 +22,7 @@ func (d *division) linkParts(ctx context.Context, q extension.Queryer) error {
 	if err != nil {
 		return err
 	}
-	unreachable, err := nodes.Unreachable(ctx, q)
+	unreachable, err := nodehealth.Unreachable(ctx, q)
 	if err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/release/queue"
-	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/queue"
+	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 )
 
 // overruledBy returns the unfinished releases that a new one overrules, oldest first.

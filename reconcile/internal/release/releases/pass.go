@@ -8,11 +8,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
 // nodesPerQuery limits how many declarations are read or signed at a time.
@@ -36,11 +36,11 @@ type pass struct {
 func (s *service) newPass(ctx context.Context, tx pgx.Tx) (p *pass, err error) {
 	p = &pass{service: s, tx: tx, now: s.ext.Clock.Now(), cache: newNodeCache()}
 	p.scanner = newScanner(s.ext)
-	if p.unreachable, err = nodes.Unreachable(ctx, tx); err != nil {
+	if p.unreachable, err = nodehealth.Unreachable(ctx, tx); err != nil {
 		return nil, err
 	}
 	if len(p.unreachable) > 0 {
-		p.lost, err = nodes.Lost(ctx, tx)
+		p.lost, err = nodehealth.Lost(ctx, tx)
 	}
 	return p, err
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/restorepoint"
+	"github.com/mesh-control/mesh/reconcile/internal/release/restorepoint"
 )
 
 // findJobAndSave returns the first of a module's release jobs that ran in a release, and its first restore point. Either may be zero.

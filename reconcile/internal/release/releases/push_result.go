@@ -9,7 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
 // namedInProgress limits how many releases or nodes the message of a push names.

@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/release/nodescan"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/nodescan"
 )
 
 // scanTimeout is how long a release waits for a host to accept a scan. It then decides from the host's last report.

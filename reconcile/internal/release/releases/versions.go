@@ -7,8 +7,8 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
-	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
 )
 
 // versions holds a module's version on each node.

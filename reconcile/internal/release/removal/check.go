@@ -8,9 +8,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
-	"github.com/mesh-control/mesh/reconcile/internal/network/protection"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/protection"
 )
 
 func (p *Plan) checkRemovable(ctx context.Context, q extension.Queryer, mesh compose.Mesh) error {

@@ -12,9 +12,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
-	"github.com/mesh-control/mesh/reconcile/inventory"
 )
 
 func (p *Plan) add(d Data) {

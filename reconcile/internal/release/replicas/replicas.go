@@ -9,7 +9,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 )
 
 // Versions returns a module's last pushed version on each of its nodes.

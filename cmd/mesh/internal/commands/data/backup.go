@@ -16,9 +16,9 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/backups"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/bytemeter"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 func backupCommand(a *cli.App) *cobra.Command {
@@ -200,7 +200,7 @@ func generateRecoveryKey(ctx context.Context, a *cli.App, client *apiclient.Clie
 	if err != nil {
 		return err
 	}
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	if err != nil {
 		return err
 	}
@@ -223,7 +223,7 @@ func generateRecoveryKey(ctx context.Context, a *cli.App, client *apiclient.Clie
 }
 
 // printKeyReplacementSteps names what still uses the previous recovery key.
-func printKeyReplacementSteps(ctx context.Context, a *cli.App, client *apiclient.Client, key archive.Key) {
+func printKeyReplacementSteps(ctx context.Context, a *cli.App, client *apiclient.Client, key backupfile.Key) {
 	status, err := api.BackupStatusShow.Do(ctx, client, api.None{})
 	if err != nil || status.Location == "" { // the key is replaced in any case, and mesh doctor names the target too
 		return
@@ -245,7 +245,8 @@ func backupVerifyCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			contents, err := cli.ReadWithTimeout(cmd.Context(), a, args[0], func() (archive.Contents, error) { return inspectBackup(args[0], key) })
+			contents, err := cli.ReadWithTimeout(cmd.Context(), a, args[0],
+				func() (backupfile.Contents, error) { return inspectBackup(args[0], key) })
 			if err != nil {
 				return err
 			}
@@ -272,13 +273,13 @@ func backupVerifyCommand(a *cli.App) *cobra.Command {
 }
 
 // inspectBackup returns an error unless the named file can be restored.
-func inspectBackup(name string, key archive.Key) (archive.Contents, error) {
+func inspectBackup(name string, key backupfile.Key) (backupfile.Contents, error) {
 	file, err := os.Open(name)
 	if err != nil {
-		return archive.Contents{}, err
+		return backupfile.Contents{}, err
 	}
 	defer file.Close()
-	contents, err := archive.Inspect(file, key)
+	contents, err := backupfile.Inspect(file, key)
 	if err != nil {
 		return contents, fmt.Errorf("%s: %w", name, err)
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/backups"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/data/restic"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 func backupFetchCommand(a *cli.App) *cobra.Command {
@@ -59,7 +59,7 @@ func backupFetchCommand(a *cli.App) *cobra.Command {
 	return command
 }
 
-func fetchFromTarget(ctx context.Context, a *cli.App, found backupstore.MeshBackups, key archive.Key, id, to string) error {
+func fetchFromTarget(ctx context.Context, a *cli.App, found backupstore.MeshBackups, key backupfile.Key, id, to string) error {
 	backups := found.Backups
 	if to == "" {
 		listed := listedBackups(found.Target.Location, backups)
@@ -82,8 +82,8 @@ func fetchFromTarget(ctx context.Context, a *cli.App, found backupstore.MeshBack
 }
 
 // downloadState writes the state part of the mesh's backup to w as a backup file.
-func downloadState(ctx context.Context, store backupstore.Store, part backupstore.Part, key archive.Key, w io.Writer) error {
-	return store.ReadPart(ctx, part, func(stored io.Reader) error { return archive.Join(w, stored, key) })
+func downloadState(ctx context.Context, store backupstore.Store, part backupstore.Part, key backupfile.Key, w io.Writer) error {
+	return store.ReadPart(ctx, part, func(stored io.Reader) error { return backupfile.Join(w, stored, key) })
 }
 
 // listedBackups converts the indexes at a target, so that they are printed like the controller's list.

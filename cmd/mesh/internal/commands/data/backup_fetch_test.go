@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 func TestListedBackupsLoseNoField(t *testing.T) {
@@ -31,12 +31,12 @@ func TestListedBackupsLoseNoField(t *testing.T) {
 	}
 }
 
-func writeSplitState(w io.Writer, key archive.Key) error {
-	file, err := archive.CreateSplit(w, key.Recipient(), time.Now())
+func writeSplitState(w io.Writer, key backupfile.Key) error {
+	file, err := backupfile.CreateSplit(w, key.Recipient(), time.Now())
 	if err != nil {
 		return err
 	}
-	if err := file.AddJSON(archive.SummaryName, archive.Summary{Format: archive.Format, Mesh: "lab"}); err != nil {
+	if err := file.AddJSON(backupfile.SummaryName, backupfile.Summary{Format: backupfile.Format, Mesh: "lab"}); err != nil {
 		return err
 	}
 	if err := file.EndSecrets(); err != nil {
@@ -56,7 +56,7 @@ func TestFetchWritesTheStateAtATargetAsABackupFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	must(err)
 	store := backupstore.Open(backupstore.Target{Location: t.TempDir()}, api.MeshBackups, "password", "")
 	must(store.Ensure(t.Context()))
@@ -67,16 +67,16 @@ func TestFetchWritesTheStateAtATargetAsABackupFile(t *testing.T) {
 
 	var file bytes.Buffer
 	must(downloadState(t.Context(), store, part, key, &file))
-	entries, err := archive.Open(&file, key)
+	entries, err := backupfile.Open(&file, key)
 	must(err)
 	defer entries.Close()
 	if summary, err := entries.ReadSummary(); err != nil || summary.Mesh != "lab" {
 		t.Errorf("summary = %+v with the error %v, want that of lab", summary, err)
 	}
 
-	otherKey, err := archive.NewKey()
+	otherKey, err := backupfile.NewKey()
 	must(err)
-	if err := downloadState(t.Context(), store, part, otherKey, io.Discard); !errors.Is(err, archive.ErrKey) {
-		t.Errorf("error with another key = %v, want %v", err, archive.ErrKey)
+	if err := downloadState(t.Context(), store, part, otherKey, io.Discard); !errors.Is(err, backupfile.ErrKey) {
+		t.Errorf("error with another key = %v, want %v", err, backupfile.ErrKey)
 	}
 }

@@ -7,8 +7,9 @@ import (
 
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/internal/pki"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 )
 
 func addSecretFlags(command *cobra.Command, in *api.MoveIn, keyFile *string) {
@@ -26,11 +27,11 @@ func resealSecrets(a *cli.App, plan api.BackupRun, owner, keyFile string, in *ap
 	if keyFile == "" {
 		return nil
 	}
-	key, err := archive.ReadKeyFile(keyFile, a.Stdin)
+	key, err := backupfile.ReadKeyFile(keyFile, a.Stdin)
 	if err != nil {
 		return err
 	}
-	if in.Secrets, err = key.Reseal(owner, plan.Secrets); err != nil {
+	if in.Secrets, err = apiclient.Reseal(key, owner, plan.Secrets); err != nil {
 		return err
 	}
 	for _, secret := range plan.Secrets {

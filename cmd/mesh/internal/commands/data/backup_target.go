@@ -12,13 +12,13 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/backups"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cmdline"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // readTarget reads the files that the flags name, and validates the target.
-func readTarget(ctx context.Context, a *cli.App, location string, f backups.TargetFlags) (target api.BackupTarget, key archive.Key, err error) {
+func readTarget(ctx context.Context, a *cli.App, location string, f backups.TargetFlags) (target api.BackupTarget, key backupfile.Key, err error) {
 	if target, err = backups.ReadTargetAccess(ctx, a, location, f); err != nil {
 		return target, key, err
 	}
@@ -26,9 +26,9 @@ func readTarget(ctx context.Context, a *cli.App, location string, f backups.Targ
 	return target, key, err
 }
 
-func requireRecoveryKey(ctx context.Context, a *cli.App, keyFile string) (archive.Key, error) {
+func requireRecoveryKey(ctx context.Context, a *cli.App, keyFile string) (backupfile.Key, error) {
 	if keyFile == "" {
-		return archive.Key{}, cli.UsageError("--key-file is missing: pass the file that 'mesh backup key' wrote")
+		return backupfile.Key{}, cli.UsageError("--key-file is missing: pass the file that 'mesh backup key' wrote")
 	}
 	return backups.ReadRecoveryKey(ctx, a, keyFile)
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
 	"github.com/mesh-control/mesh/internal/files"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -93,7 +93,7 @@ func (s *ServerSetup) askForBackupTarget(ctx context.Context) error {
 }
 
 // ensureRecoveryKey returns the key in --key-file or in path. A mesh without a key gets one, which is on disk before the mesh uses it.
-func (s *ServerSetup) ensureRecoveryKey(ctx context.Context, path string) (key archive.Key, err error) {
+func (s *ServerSetup) ensureRecoveryKey(ctx context.Context, path string) (key backupfile.Key, err error) {
 	status, err := api.BackupShow.Do(ctx, s.Client, api.None{})
 	if err != nil {
 		return key, err
@@ -122,7 +122,7 @@ func createRecoveryKey(path string, backups api.Backups) error {
 }
 
 func writeNewRecoveryKey(path, mesh string) error {
-	key, err := archive.NewKey()
+	key, err := backupfile.NewKey()
 	if err != nil {
 		return err
 	}

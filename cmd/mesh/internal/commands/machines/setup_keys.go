@@ -16,10 +16,10 @@ import (
 	"github.com/mesh-control/mesh/cmd/mesh/internal/backups"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 	"github.com/mesh-control/mesh/cmd/mesh/internal/contexts"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/newkeys"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 // keyReplacement is one run of mesh setup --new-keys. The server replaces the keys. The workstation adds what needs its SSH
@@ -114,7 +114,7 @@ func (k *keyReplacement) connect(ctx context.Context) error {
 }
 
 // startRepair replaces the keys on the server, and follows it to its new CA.
-func (k *keyReplacement) startRepair(ctx context.Context, key archive.Key) error {
+func (k *keyReplacement) startRepair(ctx context.Context, key backupfile.Key) error {
 	derived, err := json.Marshal(newkeys.BackupKey{Recipient: key.Recipient(), Secret: key.TargetSecret()})
 	if err != nil {
 		return err

@@ -19,17 +19,17 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/mesh-control/mesh/internal/git/worktree"
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/apiclient"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
 )
 
 const postgresDump = "--\n-- PostgreSQL database dump\n--\n"
 
-func newRecoveryKey(t *testing.T) (archive.Key, string) {
+func newRecoveryKey(t *testing.T) (backupfile.Key, string) {
 	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // users still have such keys
 	check(t, err)
-	key, err := archive.ReadKey(strings.NewReader(identity.String()))
+	key, err := backupfile.ReadKey(strings.NewReader(identity.String()))
 	check(t, err)
 	return key, key.Text("home", time.Now())
 }
@@ -43,7 +43,7 @@ func TestClassifyRecognisesFilesByContent(t *testing.T) {
 	context, err := json.MarshalIndent(apiclient.ContextFile{URL: "https://a", Fingerprint: "sha256:1", Token: token}, "", "  ")
 	check(t, err)
 	var encrypted, zipped bytes.Buffer
-	_, err = archive.Create(&encrypted, key.Recipient(), time.Now())
+	_, err = backupfile.Create(&encrypted, key.Recipient(), time.Now())
 	check(t, err)
 	zipper := gzip.NewWriter(&zipped)
 	_, err = io.Copy(zipper, io.MultiReader(strings.NewReader(postgresDump), io.LimitReader(rand.Reader, 2*maxCredentialBytes)))

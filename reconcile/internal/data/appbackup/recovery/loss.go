@@ -7,21 +7,21 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	protocol "github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/backup/archive"
-	"github.com/mesh-control/mesh/reconcile/delivery"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/dbcluster"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
-	"github.com/mesh-control/mesh/reconcile/internal/release/splice"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
 // Prepare records what each node ran, and stops the modules whose data was on the first one. earlier is the recovery that the
 // backup contains, and may be empty.
-func (r *Progress) Prepare(ctx context.Context, c *extension.Context, tx pgx.Tx, from archive.Summary, earlier *Progress) (err error) {
+func (r *Progress) Prepare(ctx context.Context, c *extension.Context, tx pgx.Tx, from backupfile.Summary, earlier *Progress) (err error) {
 	r.BackupTime = from.Made
 	r.FirstNode = from.Node
 	r.Modules = map[string]*recoveredModule{}

@@ -10,8 +10,8 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduleversion"
-	"github.com/mesh-control/mesh/reconcile/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/databasetool"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/release/optionalproviders"
+	"github.com/mesh-control/mesh/reconcile/internal/model/optionalproviders"
 	"github.com/mesh-control/mesh/schema"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/data/moduledata"
-	"github.com/mesh-control/mesh/reconcile/inventory"
-	"github.com/mesh-control/mesh/reconcile/nodes"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -66,7 +66,7 @@ func Take(ctx context.Context, q extension.Queryer) (s *Survey, err error) {
 	if s.Cluster, err = inventory.ReadCluster(ctx, q); err != nil {
 		return nil, err
 	}
-	s.Unreachable, err = nodes.Unreachable(ctx, q)
+	s.Unreachable, err = nodehealth.Unreachable(ctx, q)
 	return s, err
 }
 
