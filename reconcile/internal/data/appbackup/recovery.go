@@ -85,16 +85,16 @@ func showRecovery(ctx context.Context, q extension.Queryer) (api.BackupRun, erro
 	return state.Status(), nil
 }
 
-// checkRecovery reports the steps of a recovery that need an operator, and the modules that it then restores by itself.
-func checkRecovery(ctx context.Context, q extension.Queryer) (_ []api.Finding, willRestore []string, _ error) {
+// checkRecovery reports the steps of a recovery that need an operator.
+func checkRecovery(ctx context.Context, q extension.Queryer) ([]api.Finding, error) {
 	state, err := readRecovery(ctx, q)
 	if errors.Is(err, errNoRecovery) {
-		return nil, nil, nil
+		return nil, nil
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return state.Findings(), state.ContinuingModules(), nil
+	return state.Findings(), nil
 }
 
 // PrepareRecovery stops the modules whose data was on the first node. For a recovery from a target, it also records what each node

@@ -107,6 +107,8 @@ func TestRecoveryReturnsDeployedVersionsWithTheirData(t *testing.T) {
 	do(m, api.BackupRestore, recoverLost("n2"))
 	m.wantRecovery(api.RunRunning, "done site: running", "deferred shop: waiting for node n3", "failed unsaved: it has no backup")
 	m.wantFix("backup.incomplete", "shop", "let the recovery restore it")
+	m.wantFix("backup.incomplete", "unsaved", "the recovery has found no backup of it")
+	m.wantFix("backup.incomplete", "idle", "run mesh backup restore idle --to NODE")
 	if do(m, api.BackupStatusShow, api.None{}).Next.IsZero() {
 		t.Error("the schedule is still paused")
 	}

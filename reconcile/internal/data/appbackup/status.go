@@ -115,7 +115,7 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	if err != nil {
 		return nil, err
 	}
-	unrecovered, willRestore, err := checkRecovery(ctx, c.Store)
+	unrecovered, err := checkRecovery(ctx, c.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -132,17 +132,9 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	}
 	for _, module := range slices.Sorted(maps.Keys(incomplete)) {
 		refusal := incomplete.Refusal(module)
-		restore := restoreCommand(module, incomplete[module])
-		refusal.Remedy = "run " + restore + ", or accept the data as it is with mesh backup adopt " + module
-		if slices.Contains(willRestore, module) {
-			refusal.Remedy = "let the recovery restore it; if that waits for you, a warning backup.recovery says so"
-		}
-		restorable, err := mayHaveBackups(ctx, c.Store, module)
+		refusal.Remedy, err = adviseOnIncomplete(ctx, c.Store, module, incomplete[module])
 		if err != nil {
 			return nil, err
-		}
-		if !restorable {
-			refusal.Remedy = "the mesh has no backup target, so accept the data as it is with mesh backup adopt " + module
 		}
 		if holds[module].Run == "" {
 			findings = append(findings, api.Finding{Check: "backup.incomplete", Severity: extension.SeverityError, Message: refusal.Message, Fix: refusal.Remedy})
@@ -155,24 +147,6 @@ func selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error)
 	}
 	superseded, err := checkSupersededVolumes(ctx, c.Store, func(module string) bool { return len(incomplete[module]) > 0 || conflicts.Of(module) != nil })
 	return append(findings, superseded...), err
-}
-
-// restoreCommand returns the command that restores the given kinds of data. It spares the other kind, which may be newer than any backup.
-func restoreCommand(module string, kinds []string) string {
-	if len(kinds) == 1 {
-		return "mesh backup restore " + module + " --only " + kinds[0]
-	}
-	return "mesh backup restore " + module
-}
-
-// mayHaveBackups reports whether the mesh has a target, or the module a restore point.
-func mayHaveBackups(ctx context.Context, q extension.Queryer, module string) (bool, error) {
-	current, err := readOptionalSettings(ctx, q)
-	if err != nil {
-		return false, err
-	}
-	points, err := readPoints(ctx, q, module)
-	return current.hasTarget() || len(points) > 0, err
 }
 
 // checkBackups reports failed and missed backups, and a target that the present recovery key cannot open.

@@ -168,6 +168,11 @@ func (r *Progress) ContinuingModules() []string {
 	})
 }
 
+// HasListedBackups reports whether the recovery has read a module's backups at the target.
+func (r *Progress) HasListedBackups(module string) bool {
+	return r.Modules[module] != nil && r.Modules[module].Scanned
+}
+
 // Findings returns the steps that need an operator.
 func (r *Progress) Findings() (findings []api.Finding) {
 	warn := func(message, fix string) {
