@@ -50,8 +50,9 @@ func (l lostMesh) recoverFromDirectory(server machine) {
 		var last string
 		workstation.followScript(command, func(line string) bool {
 			step := recoveryStep.FindString(line)
-			installsOn := step == "==> recovering the" && !strings.HasSuffix(lastPhase, " proof") // the installer outlives the CLI
-			if step == "" || killedAt[step] || installsOn {
+			// The installer outlives the CLI, and would finish its phases.
+			startsInstaller := step == "==> recovering the" || step == "==> resuming the"
+			if step == "" || killedAt[step] || (startsInstaller && !strings.HasSuffix(lastPhase, " proof")) {
 				return false
 			}
 			killedAt[step] = true

@@ -306,8 +306,28 @@ func (r *meshRecovery) backUp(ctx context.Context) error {
 		return nil
 	}
 	r.announce("backing up the mesh to %s", r.recovery.target)
+	if err := r.awaitEarlierBackup(ctx); err != nil {
+		return err
+	}
 	if err := backups.RunBackups(ctx, r.quietly(), r.Client, api.BackupModuleIn{Module: api.MeshBackups}); err != nil {
 		return fmt.Errorf("the recovered mesh has no backup yet: %w", err)
 	}
 	return nil
+}
+
+// awaitEarlierBackup waits for one that an interrupted run of the command has started, because the controller would refuse another.
+func (r *meshRecovery) awaitEarlierBackup(ctx context.Context) error {
+	status, err := api.BackupStatusShow.Do(ctx, r.Client, api.None{})
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(status.Running, func(run api.BackupRun) bool { return run.Module == api.MeshBackups && run.Kind == api.RunBackup })
+	if i < 0 {
+		return nil
+	}
+	run, err := backups.AwaitBackupRun(ctx, r.quietly(), r.Client, status.Running[i])
+	if run.State == api.RunFailed { // the next one decides
+		return nil
+	}
+	return err
 }
