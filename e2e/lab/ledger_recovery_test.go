@@ -116,10 +116,11 @@ func (l *ledgers) testFullDisk() {
 func (l *ledgers) testCancellation() {
 	l.whileWriting(func() {
 		previous, next, stuck := l.replica(l.m2, shopHost).version(), l.commitVersion("shop", "good"), l.machine("m4")
+		l.runMesh("deploy", "shop", "--detach", "-y")
+		l.waitServes(next, "m2") // a deploy changes nothing until each node has listed its files outside volumes
 		l.must(stuck.Signal(l.Context(), "STOP", "dockerd"))
 		defer func() { l.must(stuck.Signal(context.Background(), "CONT", "dockerd")) }()
-		l.runMesh("deploy", "shop", "--detach", "-y")
-		l.waitServes(next, "m2", "m3")
+		l.waitServes(next, "m3")
 		cancelled := time.Now()
 		cancel := l.startMeshCommand("deploy", "shop", "--cancel", "-y")
 		l.waitServes(previous, "m2", "m3")
