@@ -42,11 +42,11 @@ func TestAdoptRecordsRegistry(t *testing.T) {
 		t.Errorf("declared artifact store = %+v, want the installer's registry with a token", declared)
 	}
 
-	migration, err := os.ReadFile("inventory/migrations/0004_registries.sql")
+	migration, err := os.ReadFile("internal/model/inventory/migrations/0004_registries.sql")
 	if err != nil {
 		t.Fatal(err)
 	}
-	later, err := os.ReadFile("inventory/migrations/0060_endpoints.sql") // adds a column
+	later, err := os.ReadFile("internal/model/inventory/migrations/0060_endpoints.sql") // adds a column
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,9 @@ func TestMigrationRemovesTheBuildersTrustSetting(t *testing.T) {
 	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: "drained", Modules: []string{"builder"}})
 	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "builder", Settings: given})
 
-	for _, file := range []string{"inventory/migrations/0611_builder_trust.sql", "capacity/migrations/0612_builder_trust.sql"} {
+	for _, file := range []string{
+		"internal/model/inventory/migrations/0611_builder_trust.sql", "internal/model/capacity/migrations/0612_builder_trust.sql",
+	} {
 		sql, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -21,7 +21,7 @@ func TestEveryMigrationFileIsRegistered(t *testing.T) {
 			registered[file{path.Base(m.Name) + ".sql", m.SQL}] = true
 		}
 	}
-	for _, root := range []string{".", "../catalogue"} {
+	for _, root := range []string{".", "../catalogue", "../internal/work"} {
 		found := 0
 		err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
 			if err != nil || filepath.Base(filepath.Dir(name)) != "migrations" {

@@ -77,7 +77,9 @@ type apiSource struct {
 func parseAPISource(t *testing.T) apiSource {
 	t.Helper()
 	s := apiSource{map[string]string{}, map[string]string{}, map[string][]string{}, map[string][]string{}}
-	for _, dir := range []string{"api", "placement", "command", "extension", "builds", "inventory", "../schema"} {
+	for _, dir := range []string{
+		"api", "placement", "command", "extension", "internal/artifacts/builds", "internal/model/inventory", "../schema",
+	} {
 		names, err := filepath.Glob(dir + "/*.go")
 		if err != nil {
 			t.Fatal(err)
@@ -245,5 +247,5 @@ func (s apiSource) checkEmbeddedDocs(t *testing.T, operations map[string]operati
 	if err != nil {
 		t.Fatal(err)
 	}
-	golden.Check(t, "internal/apidoc/docs.json", string(text)+"\n")
+	golden.Check(t, "internal/contract/apidoc/docs.json", string(text)+"\n")
 }

@@ -77,8 +77,8 @@ func TestMigrationsOnlyExpand(t *testing.T) {
 		t.Error("breaksPreviousRelease misclassifies a known example")
 	}
 	checked := 0
-	for _, pattern := range []string{"*/migrations/*.sql", "../catalogue/migrations/*.sql"} {
-		names, err := filepath.Glob(pattern)
+	for _, pattern := range []string{"extension", "internal/*/*", "../internal/work", "../catalogue"} {
+		names, err := filepath.Glob(pattern + "/migrations/*.sql")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -326,8 +326,8 @@ func (r *meshRecovery) awaitEarlierBackup(ctx context.Context) error {
 		return nil
 	}
 	run, err := backups.AwaitBackupRun(ctx, r.quietly(), r.Client, status.Running[i])
-	if run.State == api.RunFailed { // the next one decides
-		return nil
+	if err != nil && run.State != api.RunFailed { // after a failed one, the next decides
+		return err
 	}
-	return err
+	return nil
 }
