@@ -165,7 +165,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "setup overwrites the token of another mesh",
-		file: "cmd/mesh/internal/contexts/contexts.go", check: "stored.Fingerprint != fingerprint", without: "false",
+		file: "cmd/mesh/internal/contexts/contexts.go", check: "stored.Fingerprint != file.Fingerprint", without: "false",
 		pkg: "cmd/mesh/internal/contexts/", test: "TestSaveReplacesNeitherAnotherMeshNorTheDefault",
 	},
 	{

@@ -32,6 +32,11 @@ func (p *Plan) ForgetRecords(ctx context.Context, c *extension.Context, tx pgx.T
 	if err := Forget(ctx, c, tx, p.Module); err != nil {
 		return err
 	}
+	if p.hasData() { // a module without data has no backups
+		if err := moduledata.RecordRemoval(ctx, tx, p.Module); err != nil {
+			return err
+		}
+	}
 	if err := builds.ForgetModule(ctx, tx, p.Module); err != nil {
 		return err
 	}
@@ -45,7 +50,7 @@ func Forget(ctx context.Context, c *extension.Context, tx pgx.Tx, module string)
 	}
 	for _, forget := range []func(context.Context, pgx.Tx, string) error{
 		moduledata.ForgetPlace, inventory.ForgetManifest, releases.ForgetModule, jobs.ForgetModule, inventory.ForgetPasswords, capacity.ForgetOwners,
-		moduledata.RecordRemoval, delivery.ForgetKeptVersions,
+		delivery.ForgetKeptVersions,
 	} {
 		if err := forget(ctx, tx, module); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
 	"github.com/mesh-control/mesh/reconcile/internal/release/removal"
 )
@@ -117,6 +118,9 @@ func deleteData(ctx context.Context, run *extension.Run, module string) error {
 func (s service) forgetEnvironment(ctx context.Context, c *extension.Context, tx pgx.Tx, e api.Environment) error {
 	for _, module := range e.Modules {
 		if err := errors.Join(removal.Forget(ctx, c, tx, module), builds.ForgetBuilds(ctx, tx, module), forgetPoint(ctx, tx, module)); err != nil {
+			return err
+		}
+		if err := moduledata.RecordRemoval(ctx, tx, module); err != nil {
 			return err
 		}
 		if !e.Preview {
