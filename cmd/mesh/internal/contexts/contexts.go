@@ -93,13 +93,8 @@ func (s Store) Describe(path string, file apiclient.ContextFile) string {
 	return cmp.Or(file.Mesh, "mesh") + " at " + strings.TrimPrefix(file.URL, "https://")
 }
 
-// CheckAvailable fails if a name belongs to another mesh, whose only token it may hold.
-func (s Store) CheckAvailable(name, fingerprint string) error {
-	return s.CheckAvailableFor(name, apiclient.ContextFile{Fingerprint: fingerprint})
-}
-
-// CheckAvailableFor is like [Store.CheckAvailable], and counts a mesh and its rehearsal as two.
-func (s Store) CheckAvailableFor(name string, file apiclient.ContextFile) error {
+// CheckAvailable fails if a name belongs to another mesh, whose only token it may hold. A mesh and its rehearsal count as two.
+func (s Store) CheckAvailable(name string, file apiclient.ContextFile) error {
 	if err := CheckName(name); err != nil {
 		return err
 	}
@@ -117,7 +112,7 @@ func (s Store) CheckAvailableFor(name string, file apiclient.ContextFile) error 
 
 // Save writes a context, which becomes the default if there is none, unless it is a rehearsal's.
 func (s Store) Save(name string, file apiclient.ContextFile) error {
-	if err := s.CheckAvailableFor(name, file); err != nil {
+	if err := s.CheckAvailable(name, file); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(s.Path(name)), 0o700); err != nil {

@@ -43,7 +43,7 @@ func (s *ServerSetup) setUpMesh(ctx context.Context) error {
 	store := contexts.UserStore()
 	s.Name = cmp.Or(s.Name, store.NameOf(s.Server.Operator.Fingerprint), s.domain, s.nameAfterHost())
 	if !s.Server.Started { // otherwise Save checks it, after the installer has restored a missing operator.json
-		if err := store.CheckAvailable(s.Name, ""); err != nil {
+		if err := store.CheckAvailable(s.Name, apiclient.ContextFile{}); err != nil {
 			return err
 		}
 	}

@@ -22,7 +22,7 @@ func (s *ServerSetup) SaveOwnContext(ctx context.Context, store contexts.Store, 
 	if file.Token != s.Server.Operator.Token {
 		return store.Save(s.Name, *file)
 	}
-	if err := store.CheckAvailableFor(s.Name, *file); err != nil { // the new token would be lost
+	if err := store.CheckAvailable(s.Name, *file); err != nil { // the new token would be lost
 		return err
 	}
 	issued, err := addWorkstationOperator(ctx, s.Client)

@@ -145,7 +145,7 @@ func (r *meshRecovery) confirmPlan(ctx context.Context) (recovery.Plan, error) {
 	}
 	r.Name = cmp.Or(r.Name, stored)
 	planned := apiclient.ContextFile{Fingerprint: plan.Fingerprint, Rehearsal: r.recovery.rehearse}
-	if err := r.store.CheckAvailableFor(cmp.Or(r.Name, r.nameAfterHost()), planned); err != nil {
+	if err := r.store.CheckAvailable(cmp.Or(r.Name, r.nameAfterHost()), planned); err != nil {
 		return plan, err
 	}
 	if plan.Begun {
@@ -208,7 +208,7 @@ func (r *meshRecovery) saveContext(ctx context.Context, file apiclient.ContextFi
 	if err != nil {
 		return err
 	}
-	if domains.Default != "localhost" && r.store.CheckAvailable(domains.Default, file.Fingerprint) == nil {
+	if domains.Default != "localhost" && r.store.CheckAvailable(domains.Default, file) == nil {
 		r.Name = cmp.Or(r.Name, domains.Default)
 	}
 	r.Name = cmp.Or(r.Name, r.nameAfterHost())
