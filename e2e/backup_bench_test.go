@@ -95,7 +95,7 @@ func BenchmarkShellAtBackup(b *testing.B) {
 // timeTwentyDeploys starts a deploy every three seconds, or when the last has ended.
 func (a undoneApp) timeTwentyDeploys() (took []time.Duration) {
 	for next := time.Now(); len(took) < 20; next = next.Add(3 * time.Second) {
-		time.Sleep(time.Until(next))
+		time.Sleep(time.Until(next)) // spreads them over the minute that is measured
 		a.write("index.html", "page %d", time.Now().UnixNano())
 		started := time.Now()
 		a.run("mesh deploy $APP -y")
@@ -124,12 +124,12 @@ func BenchmarkBackupsFollowDeploys(b *testing.B) {
 		usual := a.timeTwentyDeploys()
 		a.chooseDirectoryTarget()
 		a.run("mesh backup schedule '0 0 29 2 *'; mesh backup run") // only changes cause further backups
-		time.Sleep(quiet)
+		time.Sleep(quiet)                                           // the backups of the set-up must not count
 
 		started := time.Now()
 		followed := a.timeTwentyDeploys()
 		minutes := max(1, time.Since(started).Minutes()) // more if the deploys are slow
-		time.Sleep(quiet)
+		time.Sleep(quiet)                                // the backup of the last deploy must count
 		backups := a.countMeshBackups(started)
 		a.run("mesh backup target --remove -y")
 

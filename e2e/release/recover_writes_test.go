@@ -28,7 +28,7 @@ func (m machine) writeSteadily(app recordsApp) *steadyWriter {
 	var running sync.WaitGroup
 	w := &steadyWriter{app: app, stop: func() { cancel(); running.Wait() }}
 	running.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(500 * time.Millisecond) {
+		for ; ctx.Err() == nil; time.Sleep(500 * time.Millisecond) { // the rate of writes
 			record := numberedRecord(w.acknowledged.Load() + 1)
 			url := fmt.Sprintf("http://%s:%d/cgi-bin/records?%s", m.Address, app.port, record)
 			page, _ := m.Command(ctx, "curl", "-fsS", "--max-time", "30", url).Output() // the next attempt repeats the record
