@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
 func TestSelfCheckReportsExpiringCertificates(t *testing.T) {
@@ -42,7 +41,10 @@ func TestSelfCheckReportsExpiringCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &mesh{reconciletest.New(t, func(c *reconcile.Config) { c.Certificate, c.Key = chain, keys }), t}
+	m := newMesh(t, func(c *reconcile.Config) {
+		c.Certificate = chain
+		c.Key = keys
+	})
 	expiryFinding := func(server string) (found api.Finding, ok bool) {
 		t.Helper()
 		findings := mustCall(m, api.SystemSelfCheck, api.None{}).Findings

@@ -52,8 +52,8 @@ type pluginTestMesh struct {
 
 func newPluginTestMesh(t *testing.T) pluginTestMesh {
 	m := pluginTestMesh{mesh: newMesh(t)}
-	m.key = m.enableBackups()
-	m.addNode("n1")
+	m.key = m.EnableBackups()
+	m.AddNode("n1")
 	m.restartWith(newShopTestPlugin())
 	// Insert enough rows that the table spans several entries of the backup file.
 	_, err := m.Pool.Exec(t.Context(), `
@@ -78,7 +78,7 @@ func (m pluginTestMesh) restartWith(plugins []extension.Extension) {
 }
 
 func (m pluginTestMesh) takeBackup() ([]byte, backupfile.Summary) {
-	file := m.writeBackup()
+	file := m.WriteBackup()
 	summary, err := backupfile.Verify(bytes.NewReader(file), m.key)
 	m.requireNoError(err)
 	return file, summary
@@ -135,7 +135,7 @@ func TestLongRestoreKeepsTablesOfRemovedPlugin(t *testing.T) {
 	upgraded.Close()
 	m.restartWith(nil)
 
-	m.Config.Database, _ = loadIntoNewDatabase(t, m.writeBackup(), m.key)
+	m.Config.Database, _ = loadIntoNewDatabase(t, m.WriteBackup(), m.key)
 	defer m.Stop() // stop the controller before test cleanup drops its database
 	m.startAndCheckPluginData()
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/newkeys"
+	"github.com/mesh-control/mesh/internal/test/controllertest"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
@@ -35,6 +36,7 @@ import (
 // keyedHost applies its node's last push when the test tells it to, and only if that is signed with the key that it trusts.
 type keyedHost struct {
 	*fakeHost
+	m       *mesh
 	trusted ed25519.PublicKey
 	applied schema.Declaration
 
@@ -49,7 +51,7 @@ type keyedMesh struct {
 }
 
 func newKeyedMesh(t *testing.T) keyedMesh {
-	m := keyedMesh{mesh: newMeshWithAnAddress(t)}
+	m := keyedMesh{mesh: newMesh(t, controllertest.WithAddress)}
 	m.n1, m.n2 = m.addKeyedHost("n1"), m.addKeyedHost("n2")
 	controller := newManifest("controller", "1", func(manifest *schema.Manifest) {
 		manifest.Settings = map[string]schema.Setting{"credentials-changed": {Type: "string", Default: json.RawMessage(`""`)}}
@@ -57,11 +59,11 @@ func newKeyedMesh(t *testing.T) keyedMesh {
 	})
 	postgres := sharingProvider
 	postgres.OwnSecrets = provider.OwnSecrets
-	m.recordBuilds(postgres, controller, shopManifest("1"), consumerManifest("worker"), newManifest("notes", "1", withSecret("key", false)))
+	m.RecordBuilds(postgres, controller, shopManifest("1"), consumerManifest("worker"), newManifest("notes", "1", withSecret("key", false)))
 	for _, module := range []string{"controller", "postgres", "shop", "notes"} {
-		m.assign(module, "n1")
+		m.Assign(module, "n1")
 	}
-	m.assign("worker", "n2")
+	m.Assign("worker", "n2")
 	mustCall(m.mesh, api.ConfigChange, api.ConfigChangeIn{Module: "shop", Set: map[string]string{"TOKEN": "unchanged"}})
 	m.pushAndApply("n1", "n2")
 	return m
@@ -75,7 +77,7 @@ func shopManifest(version string) schema.Manifest {
 }
 
 func (m keyedMesh) addKeyedHost(name string) *keyedHost {
-	return &keyedHost{fakeHost: m.addNode(name), trusted: m.publicKey()}
+	return &keyedHost{fakeHost: m.AddNode(name), m: m.mesh, trusted: m.publicKey()}
 }
 
 func (m keyedMesh) publicKey() ed25519.PublicKey {
@@ -167,7 +169,7 @@ func (h *keyedHost) wantRestarted(want ...string) {
 	}
 }
 
-func (h *keyedHost) file(id string) string { return string(h.unsealFile(h.applied, id)) }
+func (h *keyedHost) file(id string) string { return string(h.UnsealFile(h.applied, id)) }
 
 // password returns that of a module's login.
 func (h *keyedHost) password(module string) string {
@@ -228,7 +230,7 @@ func (m keyedMesh) replaceKeys() {
 // rejoinN2 uses the machine's own keys.
 func (m keyedMesh) rejoinN2() {
 	m.t.Helper()
-	token := m.inviteNode(api.NodeInviteIn{Node: "n2", Rejoin: true})
+	token := m.InviteNode(api.NodeInviteIn{Node: "n2", Rejoin: true})
 	keys := m.n2.Keys
 	request := api.NodeJoinIn{Node: "n2", Nonce: token.Nonce, Address: keys.Address, Identity: keys.Identity, SealingKey: keys.SealingKey}
 	if err := request.Sign(m.n2.Identity); err != nil {
@@ -249,7 +251,7 @@ func TestNewKeysReplaceLoginsAndKeepSecretsAndVersions(t *testing.T) {
 		kept[id] = m.n1.file(id)
 	}
 	superuser := m.n1.file("postgres/secret.superuser")
-	m.recordBuilds(shopManifest("undeployed"))
+	m.RecordBuilds(shopManifest("undeployed"))
 
 	m.replaceKeys()
 	m.awaitStates("n2 awaits-rejoin", m.n1, m.n2)
@@ -283,7 +285,7 @@ func TestNewKeysReplaceLoginsAndKeepSecretsAndVersions(t *testing.T) {
 		t.Errorf("the provider has the passwords %q, want those of its consumers, %q", got, want)
 	}
 	m.n2.wantRestarted("worker/run")
-	for _, change := range append(m.planNode("n1").Changes, m.planNode("n2").Changes...) {
+	for _, change := range append(m.PlanNode("n1").Changes, m.PlanNode("n2").Changes...) {
 		if change.Resource != "shop/run" {
 			t.Errorf("a push would also change %s, want only the undeployed build", change.Resource)
 		}
@@ -295,11 +297,11 @@ func TestNewKeysWaitForAProviderOnANodeThatHasNotRejoined(t *testing.T) {
 	cache := newManifest("cache", "1", func(manifest *schema.Manifest) {
 		manifest.Provides = []schema.Provision{{Name: "cache", Scope: "mesh", Port: 6379, Grants: "/var/lib/mesh/cache/grants"}}
 	})
-	m.recordBuilds(cache, newManifest("blog", "1", func(manifest *schema.Manifest) {
+	m.RecordBuilds(cache, newManifest("blog", "1", func(manifest *schema.Manifest) {
 		manifest.Requires, manifest.Secrets = []schema.Requirement{{Name: "cache"}}, map[string]string{"cache": "/etc/blog/cache.json"}
 	}))
-	m.assign("cache", "n2")
-	m.assign("blog", "n1")
+	m.Assign("cache", "n2")
+	m.Assign("blog", "n1")
 	m.pushAndApply("n1", "n2")
 	const login = "blog/credential.cache"
 	working := *findResource(t, m.n1.applied, login).Sealed
@@ -357,8 +359,8 @@ func TestNewKeysStatusNamesModulesOnlyToAdministrators(t *testing.T) {
 func TestNewKeysEndWhatTheOldOnesAllowed(t *testing.T) {
 	m := newKeyedMesh(t)
 	token := mustCall(m.mesh, api.OperatorAdd, api.OperatorAddIn{Name: "ada", Grants: []api.Grant{{Role: "admin"}}}).Token
-	invitation := m.newJoinRequest(m.inviteNode(api.NodeInviteIn{Node: "n7"}))
-	m.triggerReconciler("audit.checkpoint", "checkpoint")
+	invitation := m.NewJoinRequest(m.InviteNode(api.NodeInviteIn{Node: "n7"}))
+	m.TriggerReconciler("audit.checkpoint", "checkpoint")
 	waitUntil(t, "the audit log has a checkpoint", func() bool { return mustCall(m.mesh, api.AuditVerify, api.AuditVerifyIn{}).Checkpoints > 0 })
 	old := m.Config
 	m.replaceKeys()
@@ -408,7 +410,7 @@ func TestNewKeysChangeNothingWhenRefused(t *testing.T) {
 		}
 		mustCall(m.mesh, api.ConfigGet, api.ConfigGetIn{Module: "shop", Name: "TOKEN"})
 	}
-	leaked := m.enableBackups()
+	leaked := m.EnableBackups()
 	wantRefusal(newkeys.BackupKey{}, "needs a new one")
 	wantRefusal(newkeys.BackupKey{Recipient: leaked.Recipient()}, "needs a new one")
 
@@ -417,8 +419,8 @@ func TestNewKeysChangeNothingWhenRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := newkeys.BackupKey{Recipient: key.Recipient(), Secret: key.TargetSecret()}
-	m.recordBuilds(shopManifest("2"))
-	m.planAndPush("n1")
+	m.RecordBuilds(shopManifest("2"))
+	m.PlanAndPush("n1")
 	wantRefusal(next, "the release of shop")
 
 	m.n2.Protocol = 0

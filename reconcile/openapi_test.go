@@ -138,15 +138,15 @@ func TestOpenAPIMatchesRealRequestsAndResponses(t *testing.T) {
 	}
 	d.sweep()
 
-	n := m.addNode("n1")
-	n.consumeDeclarations()
-	m.recordBuilds(configurableManifest("1"))
+	n := m.AddNode("n1")
+	n.ConsumeDeclarations()
+	m.RecordBuilds(configurableManifest("1"))
 	web, node, repository := object{"module": "web"}, object{"node": "n1"}, object{"url": reconciletest.Repository}
 	d.call("assignments/add", object{"module": "web", "node": "n1", "settings": object{"colour": "green"}})
 	d.call("secrets/give", object{"module": "web", "name": "licence", "node": "n1", "value": "dGV4dA=="})
 	plan := d.first(d.call("delivery/plan", object{"nodes": []any{"n1"}}), "nodes")
 	d.call("delivery/push", object{"plans": object{"n1": plan["hash"]}})
-	n.reportApplied(n.nextDeclaration())
+	n.ReportApplied(n.NextDeclaration())
 	d.call("secrets/rotate", object{"module": "web", "name": "key"})
 	for _, route := range []string{"modules/why", "modules/show", "resources/running", "resources/logs", "releases/plan", "placements/explain"} {
 		d.call(route, web)

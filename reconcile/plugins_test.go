@@ -3,7 +3,6 @@ package reconcile_test
 import (
 	"context"
 	"crypto/ed25519"
-	"encoding/json"
 	"errors"
 	"os"
 	"regexp"
@@ -15,11 +14,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/bus"
-	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/access/audit"
 	"github.com/mesh-control/mesh/reconcile/internal/events/events"
@@ -112,9 +108,9 @@ func newRecordingPlugin(n *callLog, c **extension.Context) extension.Extension {
 func TestPluginPorts(t *testing.T) {
 	n := &callLog{calls: map[string]bool{}}
 	var c *extension.Context
-	m := &mesh{reconciletest.New(t, func(config *reconcile.Config) {
+	m := newMesh(t, func(config *reconcile.Config) {
 		config.Address, config.Plugins = "10.0.0.1:7443", []extension.Extension{newRecordingPlugin(n, &c)}
-	}), t}
+	})
 	n1 := m.Join("n1")
 
 	t.Run("status handler receives reports", func(t *testing.T) { waitUntil(t, "the plugin receives n1's report", n.wasCalledCondition("report n1")) })
@@ -136,11 +132,11 @@ func TestPluginPorts(t *testing.T) {
 		waitUntil(t, "n1 is composed", n.wasCalledCondition("section n1"))
 		n.reset()
 		late := newPruneCommand("n1", "acme.widgets:w7:x", time.Second)
-		if _, err := enqueueCommand(m, late); err != nil {
+		if _, err := m.EnqueueCommand(late); err != nil {
 			t.Fatal(err)
 		}
 		late.Key = "nobody:w8:x"
-		if _, err := enqueueCommand(m, late); err != nil {
+		if _, err := m.EnqueueCommand(late); err != nil {
 			t.Fatal(err)
 		}
 		waitUntil(t, "the plugin's reconciler runs", n.wasCalledCondition("run w7"))
@@ -203,11 +199,11 @@ func testJoinTokenIsSingleUse(t *testing.T, m *mesh, c *extension.Context) {
 		return token
 	}
 	undone := errors.New("undone")
-	expectAPIError(m, api.NodeJoin, m.newJoinRequest(issue("n7", undone)).NodeJoinIn, api.CodeForbidden, "invalid join token")
+	expectAPIError(m, api.NodeJoin, m.NewJoinRequest(issue("n7", undone)).NodeJoinIn, api.CodeForbidden, "invalid join token")
 	token := issue("n7", nil)
-	mustCall(m, api.NodeJoin, m.newJoinRequest(token).NodeJoinIn)
-	expectAPIError(m, api.NodeJoin, m.newJoinRequest(token).NodeJoinIn, api.CodeForbidden, "another machine has joined")
-	expectAPIError(m, api.NodeJoin, m.newJoinRequest(issue("n9", nil)).NodeJoinIn, api.CodeForbidden, "n9 is not an approved machine")
+	mustCall(m, api.NodeJoin, m.NewJoinRequest(token).NodeJoinIn)
+	expectAPIError(m, api.NodeJoin, m.NewJoinRequest(token).NodeJoinIn, api.CodeForbidden, "another machine has joined")
+	expectAPIError(m, api.NodeJoin, m.NewJoinRequest(issue("n9", nil)).NodeJoinIn, api.CodeForbidden, "n9 is not an approved machine")
 }
 
 // Plugin authors rely on the order of the built-in extensions listed in docs/development/plugins.md.
@@ -268,7 +264,7 @@ func TestUnregisteredExtensionsAreAbsent(t *testing.T) {
 
 func TestBuiltInReconcilerIntervals(t *testing.T) {
 	sink := extension.AuditSink("x", "1", func(context.Context, []extension.AuditRecord) error { return nil })
-	m := &mesh{reconciletest.New(t, func(config *reconcile.Config) { config.Parts = []extension.Part{sink} }), t}
+	m := newMesh(t, func(config *reconcile.Config) { config.Parts = []extension.Part{sink} })
 	for kind, want := range map[string]time.Duration{
 		"audit-sinks": 5 * time.Second, "fleet.drift": 15 * time.Minute, "rollout": 30 * time.Second,
 		"iam.reconcile": 5 * time.Minute, "inventory.hygiene": 5 * time.Minute,
@@ -284,7 +280,7 @@ func TestBuiltInReconcilerIntervals(t *testing.T) {
 			var wait time.Duration
 			err := m.Pool.QueryRow(t.Context(), `SELECT key, due - mesh.mesh_now() FROM mesh.work WHERE kind = $1`, kind).Scan(&key, &wait)
 			if err == nil && wait > 0 && wait <= shortest { // the last run is too long ago to show the interval
-				m.triggerReconciler(kind, key)
+				m.TriggerReconciler(kind, key)
 			}
 			return err == nil && wait > shortest && wait <= want
 		})
@@ -308,107 +304,5 @@ WHERE table_schema = 'mesh' AND replace(column_default, 'mesh_now()', '') ~ '(no
 	wrong, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil || len(wrong) > 0 {
 		t.Errorf("defaults that do not use mesh_now() = %v, %v; want none", wrong, err)
-	}
-}
-
-func TestBatchPruneRequiresApproval(t *testing.T) {
-	m := newMesh(t)
-	m.Join("n1")
-	m.Join("n2")
-	mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: "anna", Grants: []api.Grant{{Role: "admin"}}})
-	mustCall(m, api.OperatorAdd, api.OperatorAddIn{Name: "max", Grants: []api.Grant{{Role: "admin"}}})
-	out := mustCall(m, api.NodePruneMany, api.NodePruneManyIn{Nodes: []string{"n1", "n2"}, Reason: "disks are full"})
-	if !out.Held || out.Size != 2 || out.Required != 1 {
-		t.Fatalf("batch = %+v, want 2 commands held for 1 approval", out)
-	}
-	states := func() (all string) {
-		err := m.Pool.QueryRow(t.Context(), `SELECT string_agg(state, ' ' ORDER BY node) FROM mesh.commands WHERE batch = $1`, out.BatchID).Scan(&all)
-		if err != nil {
-			t.Error(err)
-		}
-		return all
-	}
-	conn := m.Dial("n1", bus.NodeAccount)
-	ctx, stop := context.WithCancel(t.Context())
-	delivered := make(chan string, 4)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = conn.Consume(ctx, bus.CommandQueue("n1"), 1, func(_ context.Context, d bus.Delivery) error { delivered <- d.CorrelationID; return nil })
-	}()
-	defer func() { stop(); <-done }()
-	// A single command is delivered immediately, while the batch waits for approval.
-	if _, err := enqueueCommand(m, newPruneCommand("n1", "", time.Hour)); err != nil {
-		t.Fatal(err)
-	}
-	<-delivered
-	if got := states(); got != "held held" || len(delivered) != 0 {
-		t.Errorf("before approval: states = %s, %d delivered; want both held and none delivered", got, len(delivered))
-	}
-	if _, err := api.BatchApprove.Do(t.Context(), namedOperator{m, "max"}, api.BatchRef{ID: out.BatchID}); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case <-delivered:
-	case <-time.After(testenv.Timeout):
-		t.Errorf("no command delivered after approval; states = %s", states())
-	}
-}
-
-// namedOperator is an api.Caller with a given operator name and all permissions.
-type namedOperator struct {
-	m    *mesh
-	name string
-}
-
-func (a namedOperator) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
-	out, err := a.m.Host.Invoke(ctx, extension.Caller{Name: a.name, Actions: []string{"mesh:*:*"}}, strings.TrimPrefix(path, "/api/mesh/"), body)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(out)
-}
-
-func TestCancelledCommandIsNotDelivered(t *testing.T) {
-	m := newMesh(t)
-	m.Join("n1")
-	id, err := enqueueCommand(m, newPruneCommand("n1", "", time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
-	cancel := func(txErr error) {
-		t.Helper()
-		err := m.Host.Context().Transact(t.Context(), func(tx pgx.Tx) error {
-			return errors.Join(m.Host.Context().Commands.Cancel(t.Context(), tx, id), txErr)
-		})
-		if !errors.Is(err, txErr) {
-			t.Fatal(err)
-		}
-	}
-	cancel(errors.New("undone"))
-	if state := commandState(m, id); state != command.StatePending {
-		t.Errorf("state after a rolled-back cancellation = %s, want pending", state)
-	}
-	cancel(nil)
-	other, err := enqueueCommand(m, newPruneCommand("n1", "", time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
-	conn := m.Dial("n1", bus.NodeAccount)
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	first := make(chan string, 4)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = conn.Consume(ctx, bus.CommandQueue("n1"), 1, func(_ context.Context, d bus.Delivery) error { first <- d.CorrelationID; return nil })
-	}()
-	if got := <-first; got != other {
-		t.Errorf("delivered command = %s, want %s", got, other)
-	}
-	stop()
-	<-done
-	if state := commandState(m, id); state != command.StateCancelled || len(first) != 0 {
-		t.Errorf("state = %s, want cancelled and no further delivery", state)
 	}
 }

@@ -176,10 +176,3 @@ func openSecrets(t *testing.T, data released.Data, d schema.Declaration) map[str
 	}
 	return values
 }
-
-func failOn(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}

@@ -16,7 +16,7 @@ import (
 
 func TestOnlyARollbackOrRestoreStartsWithoutARequiredPlugin(t *testing.T) {
 	m := pluginTestMesh{mesh: newMesh(t)}
-	m.addNode("n1")
+	m.AddNode("n1")
 	check := func(wantFindings []string, want ...api.Plugin) {
 		t.Helper()
 		if got := reconciletest.Do(m.Mesh, api.PluginList, api.None{}).Plugins; !reflect.DeepEqual(got, append([]api.Plugin{}, want...)) {

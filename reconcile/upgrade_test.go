@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/internal/test/controllertest"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
@@ -19,25 +20,25 @@ import (
 func TestOldControllerWorksWithNewerSchema(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t)
-	node := m.addNode("n1", "container-runtime")
-	node.consumeDeclarations()
-	m.recordBuilds(newManifest("web", "0", nil))
-	m.assign("web", "n1")
-	m.planAndPush("n1")
-	last := node.nextDeclaration()
-	node.reportApplied(last)
+	node := m.AddNode("n1", "container-runtime")
+	node.ConsumeDeclarations()
+	m.RecordBuilds(newManifest("web", "0", nil))
+	m.Assign("web", "n1")
+	m.PlanAndPush("n1")
+	last := node.NextDeclaration()
+	node.ReportApplied(last)
 
 	pushVersion := func(via *mesh, version int) {
 		t.Helper()
-		m.recordBuilds(newManifest("web", strconv.Itoa(version), nil))
-		waitUntil(t, "the node is behind", func() bool { return via.planNode("n1").Behind })
-		push := via.planAndPush("n1")
-		d := node.waitForDeclarationAfter(last)
+		m.RecordBuilds(newManifest("web", strconv.Itoa(version), nil))
+		waitUntil(t, "the node is behind", func() bool { return via.PlanNode("n1").Behind })
+		push := via.PlanAndPush("n1")
+		d := node.WaitForDeclarationAfter(last)
 		if d.Generation != last.Generation+1 || push.Generation != d.Generation {
 			t.Errorf("pushed generation %d and received %d, want both to follow %d", push.Generation, d.Generation, last.Generation)
 		}
 		last = d
-		node.reportApplied(d)
+		node.ReportApplied(d)
 	}
 	later := []store.Migration{{Name: "later/0001_expand", SQL: `
 CREATE TABLE mesh.later (id int PRIMARY KEY);
@@ -46,7 +47,7 @@ ALTER TABLE mesh.declarations ADD COLUMN later int`}}
 	if err := store.Migrate(t.Context(), m.Pool, "mesh", later); err != nil {
 		t.Fatal(err)
 	}
-	second := &mesh{&reconciletest.Mesh{T: t, Config: m.Config, Broker: m.Broker}, t}
+	second := &mesh{&controllertest.Fixture{Mesh: &reconciletest.Mesh{T: t, Config: m.Config, Broker: m.Broker}}, t}
 	second.Start()
 	t.Cleanup(second.Stop)
 	for version := 1; version <= 6; version++ {

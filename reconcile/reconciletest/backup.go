@@ -3,11 +3,13 @@ package reconciletest
 import (
 	"bytes"
 	"context"
+	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/backupfile"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -66,4 +68,44 @@ func restoreDatabase(ctx context.Context, config reconcile.Config, file []byte, 
 		Config: config, Backup: summary, Epoch: reconcile.NextEpoch(summary, time.Now()), Address: summary.Address, Registry: placeholderRegistry,
 	})
 	return err
+}
+
+// EnableBackups configures backups and returns the recovery key.
+func (m *Mesh) EnableBackups() backupfile.Key {
+	m.T.Helper()
+	key, err := backupfile.NewKey()
+	if err != nil {
+		m.T.Fatal(err)
+	}
+	Do(m, api.BackupKey, api.RecoveryKeyIn{Recipient: key.Recipient()})
+	m.Transact(func(tx pgx.Tx) error {
+		return backup.KeepInstallation(m.T.Context(), tx, m.Config.DeclarationKey, backup.Installation{
+			Node: "n1", Address: "10.0.0.1", Files: map[string][]byte{"genesis/keys/ca.pem": []byte("authority")},
+			Identity: map[string][]byte{"identity.key": []byte("mine")},
+		})
+	})
+	return key
+}
+
+// LoadIntoNewDatabase loads a backup into a new database and returns its URL.
+func LoadIntoNewDatabase(t testing.TB, file []byte, key backupfile.Key) (string, backupfile.Summary) {
+	t.Helper()
+	summary, err := backupfile.Verify(bytes.NewReader(file), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	url := testenv.Database(t)
+	for range 2 { // the second load simulates a retry after an interruption
+		entries, err := backupfile.Open(bytes.NewReader(file), key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		databases := reconcile.Databases{Controller: url, Catalogue: url, Superuser: url}
+		err = reconcile.LoadBackup(t.Context(), databases, summary, func(ctx context.Context, tx pgx.Tx) error { return backup.Load(ctx, tx, entries) })
+		entries.Close()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return url, summary
 }

@@ -187,6 +187,21 @@ func (m *Mesh) scheduleRecompose(tx pgx.Tx, nodes []string) error {
 	return nil
 }
 
+// TriggerReconciler makes a periodic reconciler due immediately.
+func (m *Mesh) TriggerReconciler(kind, key string) {
+	m.T.Helper()
+	m.Transact(func(tx pgx.Tx) error { return m.Host.Context().Work.Enqueue(m.T.Context(), tx, kind, key, time.Time{}) })
+}
+
+// EnqueueCommand queues a command through the Commands interface that extensions use.
+func (m *Mesh) EnqueueCommand(c extension.Command) (id string, err error) {
+	err = m.Host.Context().Transact(m.T.Context(), func(tx pgx.Tx) error {
+		id, err = m.Host.Context().Commands.Enqueue(m.T.Context(), tx, c)
+		return err
+	})
+	return id, err
+}
+
 // Node returns a node's status.
 func (m *Mesh) Node(name string) api.Node {
 	m.T.Helper()

@@ -101,7 +101,7 @@ var mutants = []mutant{
 	{
 		name: "the registry accepts a revoked token",
 		file: "registry/server/auth.go", check: "if g.revoked.revokes(claims.Subject) {", without: "if false {",
-		pkg: "reconcile/", test: "TestRegistryRefusesRotatedAndForgottenTokens",
+		pkg: "reconcile/internal/artifacts/registries/", test: "TestRegistryRefusesRotatedAndForgottenTokens",
 	},
 	{
 		name: "a server returns to its old data without consent",
@@ -146,7 +146,7 @@ var mutants = []mutant{
 	{
 		name: "a node's signature admits any address",
 		file: "reconcile/internal/model/inventory/admission_methods.go", check: "if in.Source != source {", without: "if false {",
-		pkg: "reconcile/", test: "TestHostsLearnWhichMachinesAreAdmitted",
+		pkg: "reconcile/internal/model/inventory/", test: "TestHostsLearnWhichMachinesAreAdmitted",
 	},
 	{
 		name: "strangers lock a known browser out",

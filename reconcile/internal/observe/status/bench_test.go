@@ -8,10 +8,11 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
+	"github.com/mesh-control/mesh/registry/registrytest"
 	"github.com/mesh-control/mesh/schema"
 )
 
-func TestMain(m *testing.M) { testenv.Run(m) }
+func TestMain(m *testing.M) { testenv.Run(m, registrytest.Leaks()) }
 
 // read is an API call that the dashboard or `mesh status` makes.
 type read struct {

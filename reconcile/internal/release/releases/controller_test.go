@@ -1,0 +1,39 @@
+package releases_test
+
+import (
+	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/controllertest"
+	"github.com/mesh-control/mesh/reconcile"
+	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/reconciletest"
+)
+
+var (
+	waitUntil   = reconciletest.Until
+	newManifest = reconciletest.Manifest
+	failOn      = controllertest.FailOn
+)
+
+type fakeHost = controllertest.Host
+
+// mesh is a test controller that uses a real database and broker.
+type mesh struct {
+	*controllertest.Fixture
+	t *testing.T
+}
+
+func newMesh(t *testing.T, options ...func(*reconcile.Config)) *mesh {
+	t.Helper()
+	return &mesh{controllertest.New(t, options...), t}
+}
+
+func mustCall[In, Out any](m *mesh, c api.Call[In, Out], in In) Out {
+	m.t.Helper()
+	return reconciletest.Do(m.Mesh, c, in)
+}
+
+func expectAPIError[In, Out any](m *mesh, c api.Call[In, Out], in In, code string, words ...string) {
+	m.t.Helper()
+	controllertest.ExpectAPIError(m.Fixture, c, in, code, words...)
+}
