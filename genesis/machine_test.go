@@ -29,9 +29,6 @@ type machine struct {
 
 func newMachine(t *testing.T) *machine {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("installs a complete mesh")
-	}
 	testenv.RequirePrivileges(t)
 	for _, program := range []string{"ip", "nsenter", "dockerd", "iptables-save"} {
 		if _, err := exec.LookPath(program); err != nil {

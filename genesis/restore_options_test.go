@@ -9,9 +9,11 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/protocol/backupfile"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestRestoreRefusesAnUnusableSourceWithoutWriting(t *testing.T) {
+	testenv.RequireInstalled(t, "restic")
 	key, err := backupfile.NewKey()
 	if err != nil {
 		t.Fatal(err)

@@ -125,9 +125,7 @@ git -C notes add -A && git -C notes commit -qm notes
 // The test backs up a running mesh, uninstalls it, and restores it with the documented commands. The restore
 // is killed once in every phase.
 func TestLongBackupAndRestore(t *testing.T) {
-	if testing.Short() {
-		t.Skip("installs a complete mesh twice")
-	}
+	testenv.SkipShort(t)
 	if os.Getuid() != 0 {
 		t.Skip("running the foundation's servers as other users requires root")
 	}

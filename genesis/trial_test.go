@@ -24,9 +24,7 @@ type trial struct {
 }
 
 func installTrial(t *testing.T) *trial {
-	if testing.Short() {
-		t.Skip("-short starts no servers; make test does")
-	}
+	testenv.SkipShort(t)
 	m := &trial{t: t, work: t.TempDir(), port: testenv.FreePort(t)}
 	m.in = genesis.Installer{Dir: traversableTempDir(t), Node: "trial", Source: "..", Programs: copyPrograms(t), Port: 7800, Out: &m.output}
 	t.Cleanup(func() {

@@ -27,9 +27,7 @@ type provider struct {
 
 func startProvider(t *testing.T, provision string) *provider {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("-short starts no servers; make test does")
-	}
+	testenv.SkipShort(t)
 	if os.Getuid() != 0 {
 		t.Skip("running a server as another user requires root")
 	}

@@ -122,12 +122,7 @@ func (s *system) readGzipFile(name string) string {
 }
 
 func TestLongPackageUpgradeAndRemovalKeepHostRunning(t *testing.T) {
-	if testing.Short() {
-		t.Skip("compiles the binaries and nfpm")
-	}
-	if _, err := exec.LookPath("dpkg"); err != nil {
-		t.Skip("dpkg is not installed")
-	}
+	testenv.RequireInstalled(t, "dpkg")
 	const releaseURL = "https://forge.test/mesh/releases"
 	t.Setenv("RELEASE_URL", releaseURL)
 	s := newSystem(t)

@@ -65,10 +65,13 @@ func forEachFault(t *testing.T, faults []fault, test func(t *testing.T, store *r
 		for name, prepare := range publications {
 			// The "bundle", "mirror" and "signed" scenarios send the same kinds of request as publishing an
 			// archive or image. Running them against the embedded registry alone is therefore enough.
-			if (testing.Short() && name != "archive") || (store.Process != nil && (name == "bundle" || name == "mirror" || name == "signed")) {
+			if store.Process != nil && (name == "bundle" || name == "mirror" || name == "signed") {
 				continue
 			}
 			t.Run(name, func(t *testing.T) {
+				if name != "archive" {
+					testenv.SkipShort(t) // each takes several seconds
+				}
 				p := prepare(t)
 				methods := p.recordRequests(t, store)
 				stride := testenv.Scale(5, 1)

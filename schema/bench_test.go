@@ -62,10 +62,7 @@ func TestLongMemoryIsFlatOverManyManifests(t *testing.T) {
 		runtime.ReadMemStats(&stats)
 		return stats.HeapAlloc
 	}
-	count := 2500
-	if testing.Short() {
-		count = 200
-	}
+	const count = 2500
 	parse(0, 200)
 	before := heap()
 	parse(200, 200+count)

@@ -113,6 +113,7 @@ func (s *lfsServer) check(err error) {
 // The git-lfs program writes the pointers and the store, and shows that the test server follows the protocol.
 func TestLFSFilesMatchThoseOfGitLFS(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "git-lfs")
 	s := newLFSServer(t)
 	want := map[string]file{"a.bin": {0o644, strings.Repeat("large", 1000)}, "run.bin": {0o755, "#!/bin/sh\n"}, "empty.bin": {0o644, ""}}
 	s.Run("lfs", "install", "--local")

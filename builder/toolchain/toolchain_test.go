@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/builder/compile"
 	"github.com/mesh-control/mesh/builder/fault"
 	"github.com/mesh-control/mesh/builder/toolchain"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func toEntries(files map[string]string) []archive.Entry {
@@ -29,6 +30,9 @@ func toEntries(files map[string]string) []archive.Entry {
 // newLocalToolchain returns the locally installed toolchain with temporary caches.
 func newLocalToolchain(t *testing.T, language string) toolchain.Host {
 	t.Helper()
+	if language != compile.Go {
+		testenv.SkipShort(t)
+	}
 	program, err := toolchain.Find(t.Context(), language)
 	if errors.Is(err, toolchain.ErrNotInstalled) {
 		t.Skipf("requires the %s toolchain: %v", language, err)
@@ -266,6 +270,7 @@ func TestUnknownStartCommandIsExplained(t *testing.T) {
 }
 
 func TestVersionDoesNotWriteToHome(t *testing.T) {
+	testenv.SkipShort(t) // it covers the toolchains that make test-all installs
 	programs := map[string]string{}
 	for _, language := range compile.Languages() {
 		if program, err := toolchain.Find(t.Context(), language); err == nil {

@@ -60,9 +60,7 @@ func listFiles(t *testing.T, dirs ...string) (names []string) {
 // The test repeatedly starts a builder and kills it during a clone, later each time, until the whole history
 // has been downloaded. Each new builder must remove the files that the killed one left.
 func TestSoakKilledClonesLeaveNoFiles(t *testing.T) {
-	if testing.Short() {
-		t.Skip("clones a large repository several times")
-	}
+	testenv.SkipShort(t)
 	repo := testenv.Git(t)
 	// The data is random, so compression and delta search would only waste time.
 	repo.Run("config", "core.compression", "0")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/internal/protocol/backupfile"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -45,6 +46,7 @@ func TestBackupTargetNeverSendsTheRecoveryKey(t *testing.T) {
 
 func TestBackupFetchExplainsRefusedKeyAndTimeout(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	key, err := backupfile.NewKey()
 	credentials := filepath.Join(t.TempDir(), "s3.env")
 	if err := errors.Join(err, os.WriteFile(credentials, []byte("AWS_ACCESS_KEY_ID=revoked\nAWS_SECRET_ACCESS_KEY=secret\n"), 0o600)); err != nil {

@@ -8,12 +8,13 @@ import (
 
 	"github.com/mesh-control/mesh/internal/promconfig"
 	"github.com/mesh-control/mesh/internal/test/golden"
-	"github.com/mesh-control/mesh/internal/test/promtest"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestRulesFireForFaultsOnly(t *testing.T) {
 	const tests = "testdata/rules_test.yml"
-	if out, err := exec.CommandContext(t.Context(), promtest.Program(t, "promtool"), "test", "rules", tests).CombinedOutput(); err != nil {
+	promtool := testenv.RequireInstalled(t, "promtool")
+	if out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", tests).CombinedOutput(); err != nil {
 		t.Errorf("promtool test rules: %v\n%s", err, out)
 	}
 	tested, manual := golden.Read(t, tests), golden.Read(t, "../../docs/reference/metrics.md")

@@ -1,11 +1,11 @@
 package host_test
 
 import (
-	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/host"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -135,9 +135,7 @@ func TestLongWorkerKeepsItsOwnFilesOnEachEngine(t *testing.T) {
 }
 
 func TestLongWorkerSharesPathsThatDoNotExistYetOnEachEngine(t *testing.T) {
-	if _, err := exec.LookPath("sqlite3"); err != nil {
-		t.Skip("sqlite3 is not installed")
-	}
+	testenv.RequireInstalled(t, "sqlite3")
 	onEachEngine(t, func(t *testing.T, n *node) {
 		keep := []string{"/site/queue.sqlite3", "/uploads"}
 		deploy := func(version string) {

@@ -34,9 +34,7 @@ func StartDistribution(t testing.TB) *Registry {
 // StartDistributionAt is like StartDistribution but stores its data in dir.
 func StartDistributionAt(t testing.TB, dir string) *Registry {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("-short starts no servers; make test does")
-	}
+	testenv.SkipShort(t)
 	ca, err := pki.NewCA("registry test")
 	requireNoError(t, err)
 	caPEM, _, err := ca.PEM()

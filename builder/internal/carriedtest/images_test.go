@@ -106,6 +106,7 @@ func eventually(t *testing.T, description string, f func() error) {
 
 func TestImageIsReproducibleAndCached(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "busybox")
 	first, err := carried.Busybox(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -146,6 +147,7 @@ func describeLayout(t *testing.T, dir string) string {
 
 func TestBusyboxRunsItsTools(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "busybox")
 	image, err := carried.Busybox(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)

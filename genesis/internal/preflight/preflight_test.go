@@ -11,6 +11,7 @@ import (
 	"github.com/mesh-control/mesh/genesis/internal/journal"
 	"github.com/mesh-control/mesh/genesis/internal/layout"
 	"github.com/mesh-control/mesh/internal/install/carried"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/host"
 )
 
@@ -81,6 +82,7 @@ func TestCheckLeftoversNamesOtherMesh(t *testing.T) {
 
 func TestCheckImagesDetectsTruncatedFiles(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "busybox")
 	dir := t.TempDir()
 	image, err := carried.Busybox(t.Context(), dir)
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/secure-systems-lab/go-securesystemslib/dsse"
 
 	"github.com/mesh-control/mesh/internal/build/provenance"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -104,9 +105,7 @@ func TestStatementFollowsInTotoAndSLSA(t *testing.T) {
 // This follows the verification steps in docs/provenance.md.
 func TestOpenSSLVerifiesSignature(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip("no openssl on this machine")
-	}
+	testenv.RequireInstalled(t, "openssl")
 	private, _ := newKey(t)
 	var e dsse.Envelope
 	if err := json.Unmarshal(sign(t, private, provenance.New(sampleBuild())), &e); err != nil {

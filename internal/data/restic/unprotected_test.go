@@ -1,18 +1,17 @@
 package restic
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestUnprotectedRepositoryReturnsItsFiles(t *testing.T) {
+	testenv.RequireInstalled(t, "restic")
 	must := func(err error) {
 		t.Helper()
-		if errors.Is(err, ErrNotInstalled) {
-			t.Skip(err)
-		}
 		if err != nil {
 			t.Fatal(err)
 		}

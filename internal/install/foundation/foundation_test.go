@@ -159,9 +159,7 @@ func awaitCertificate(t *testing.T, address, serial string) {
 }
 
 func TestPostgresPersistsDataAndRequiresPassword(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a server of its own")
-	}
+	testenv.SkipShort(t)
 	t.Parallel()
 	config := foundation.Postgres{
 		Dir: filepath.Join(traversableTempDir(t), "pg"), Port: testenv.FreePort(t), Password: "it's secret", Settings: map[string]string{"fsync": "off"},
@@ -221,9 +219,7 @@ func TestPostgresPersistsDataAndRequiresPassword(t *testing.T) {
 }
 
 func TestLongBrokerAppliesConfigAndStopsWithEPMD(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a server of its own")
-	}
+	testenv.SkipShort(t)
 	t.Parallel()
 	config := foundation.Broker{
 		Dir: filepath.Join(traversableTempDir(t), "mq"), AMQPSPort: testenv.FreePort(t), ManagementPort: testenv.FreePort(t),

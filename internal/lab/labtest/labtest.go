@@ -53,7 +53,7 @@ func (e cleanupRunner) Run() int {
 // SkipIfUnavailable skips a test under -short, in a plain go test, and without the privileges for a lab.
 func SkipIfUnavailable(t testing.TB) {
 	t.Helper()
-	if testing.Short() || !testenv.SelectedByName() {
+	if !testenv.SelectedByName() {
 		t.Skip("a lab takes minutes; make test-long starts one")
 	}
 	testenv.RequirePrivileges(t)

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // mergeScript reads a list of user data. For each, it prints the cloud-config and the scripts that cloud-init finds.
@@ -28,6 +30,7 @@ for text in json.load(sys.stdin):
 `
 
 func TestCloudInitStopsAtFirstFailureInEveryFormat(t *testing.T) {
+	testenv.SkipShort(t)
 	const (
 		library  = "/var/cache/mesh-lab/cloud-init/usr/lib/python3/dist-packages"
 		commands = header + "runcmd: [a, b]\n"

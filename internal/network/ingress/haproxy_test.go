@@ -53,10 +53,7 @@ listen proxy-plain
 
 // startHAProxy returns the frontends' addresses, and a function that counts the servers that passed their last health check.
 func startHAProxy(t *testing.T, n *node) (frontends map[string]string, healthy func() int) {
-	const program = "/usr/sbin/haproxy"
-	if _, err := os.Stat(program); err != nil {
-		t.Skip("HAProxy is not installed; run make deps")
-	}
+	program := testenv.RequireInstalled(t, "/usr/sbin/haproxy")
 	dir, certificate := t.TempDir(), n.table.Certificates[0]
 	check(t, os.WriteFile(filepath.Join(dir, "shop.pem"), []byte(certificate.Chain+certificate.Key), 0o600))
 	check(t, os.WriteFile(filepath.Join(dir, "haproxy.cfg"), []byte(haproxyConfig), 0o600))

@@ -38,8 +38,9 @@ http {
 
 // startNginx returns the addresses that replace the ports 80 and 443.
 func startNginx(t *testing.T, n *node) map[string]string {
+	testenv.SkipShort(t)
 	if _, err := os.Stat(nginxStreamModule); err != nil {
-		t.Skip("nginx is not installed; run make deps")
+		t.Skip("nginx is not installed; run scripts/deps")
 	}
 	blocks := must(testenv.CodeBlocks("../../../docs/getting-started/setup.md"))
 	blocks = blocks[slices.IndexFunc(blocks, func(block string) bool { return strings.HasPrefix(block, "stream {") }):]

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/data/restic"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // failingS3 returns a store on a server that responds to every request with one of S3's errors.
@@ -29,6 +30,7 @@ func failingS3(t *testing.T, status int, code, region string) Store {
 
 func TestRefusedS3KeyIsReportedAsSuch(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	for _, code := range []string{"InvalidAccessKeyId", "SignatureDoesNotMatch", "AccessDenied"} {
 		for _, region := range []string{"", "eu-west-1"} {
 			s := failingS3(t, http.StatusForbidden, code, region)
@@ -46,6 +48,7 @@ func TestRefusedS3KeyIsReportedAsSuch(t *testing.T) {
 
 func TestOnlyAMissingRepositoryIsReportedAsMissing(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	file := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(file, nil, 0o600))
 	for _, c := range []struct {

@@ -78,6 +78,7 @@ func assertOnlyBackup(t *testing.T, s Store, id string) {
 
 func TestStore(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	template := t.TempDir() // creating a repository takes restic seconds
 	open := func(dir string) Store { return Open(Target{Location: dir}, "shop", password, "") }
 	must(t, open(template).Ensure(t.Context()))
@@ -249,6 +250,7 @@ func TestLongRefusedListingIsNotAnEmptyTarget(t *testing.T) {
 
 func TestStoreOnS3(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	backend := s3mem.New()
 	s := openOnS3(t, backend, func(*http.Request) bool { return false })
 	assertOnlyBackup(t, s, "first")

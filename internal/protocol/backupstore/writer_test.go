@@ -18,6 +18,7 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"github.com/mesh-control/mesh/internal/data/restic"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 // unconditionalS3 returns a bucket that fails the test on a conditional write. It denies the requests with the given method.
@@ -139,6 +140,7 @@ func TestStaleBackupsExpireNoOtherAndAgeOut(t *testing.T) {
 // The old server uses its store without a claim, as release 0.6 does.
 func TestOldServerBesideARecovery(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	const secret = "the secret"
 	target := Target{Location: t.TempDir()}
 	old := Open(target, meshModule, Password(secret, meshModule), "")

@@ -46,9 +46,6 @@ func TestLongExamplePluginBuildsAndPassesItsTests(t *testing.T) {
 		t.Errorf("main.go has %d lines of code, want at most 10", lines)
 	}
 	args := []string{"test", "-vet=off", "./..."} // vet would analyse every dependency
-	if testing.Short() {
-		args = []string{"vet", "./..."}
-	}
 	if out, err := runGo(t, dir, args...); err != nil {
 		t.Errorf("go %s: %s\n%v", strings.Join(args, " "), out, err)
 	}

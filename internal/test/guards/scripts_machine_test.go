@@ -36,8 +36,8 @@ fake_go 1.999
 		"no Go":           {"rm path/go", "run test build", "or later from https://go.dev/dl/"},
 		"Go outside PATH": {"rm path/go; echo go1.999 >VERSION", "run test build", "export PATH=./bin:"},
 		"Debian's Go":     {"fake_go 1.19.8", "run test build lint", "is go1.19.8, which is too old"},
-		"macOS":           {"fake uname 'echo Darwin'", "run test test-short", "need Linux, and this is Darwin"},
-		"Fedora":          {"rm path/apt-get path/dpkg", "run test", "Debian virtual machine or container"},
+		"macOS":           {"fake uname 'echo Darwin'", "run test test-all test-long", "need Linux, and this is Darwin"},
+		"Fedora":          {"rm path/apt-get path/dpkg", "run test test-all", "Debian virtual machine or container"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for target := range strings.FieldsSeq(c.targets) {
@@ -143,9 +143,6 @@ func TestEngineRemovesOnlyTheInterfacesOfDeadContainers(t *testing.T) {
 
 func runInNamespaces(t *testing.T, file string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("-short starts no servers; make test does")
-	}
 	testenv.RequirePrivileges(t)
 	script, err := os.ReadFile(file)
 	if err != nil {

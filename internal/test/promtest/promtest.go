@@ -20,16 +20,6 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
-// Program returns the path of prometheus or promtool.
-func Program(t testing.TB, name string) string {
-	t.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		t.Fatalf("%v; install it with: apt-get install prometheus", err)
-	}
-	return path
-}
-
 // Prometheus is a running server.
 type Prometheus struct {
 	t   testing.TB
@@ -50,7 +40,7 @@ func Start(t testing.TB, dir string) *Prometheus {
 	}
 	address := testenv.FreeAddress(t)
 	p := &Prometheus{t: t, url: "http://" + address}
-	cmd := exec.CommandContext(t.Context(), Program(t, "prometheus"),
+	cmd := exec.CommandContext(t.Context(), testenv.RequireInstalled(t, "prometheus"),
 		"--config.file", config, "--storage.tsdb.path", t.TempDir(), "--web.listen-address", address)
 	cmd.Stderr, cmd.SysProcAttr = &p.log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {

@@ -47,7 +47,7 @@ type PrivateBroker struct {
 // NewPrivateBroker starts a RabbitMQ server and stops it after the test.
 func NewPrivateBroker(t testing.TB) *PrivateBroker {
 	t.Helper()
-	skipShort(t)
+	SkipShort(t)
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
 	broker, err := newBroker(ctx)

@@ -22,7 +22,7 @@ func MemoryBroker(t testing.TB) BrokerInfo {
 // [runsAsInstalled] or has called [UseRabbitMQ].
 func ControllerBroker(t testing.TB) BrokerInfo {
 	t.Helper()
-	skipShort(t)
+	SkipShort(t)
 	if _, leased := servers.leased.Load(t); leased || runsAsInstalled(t) {
 		return CleanBroker(t)
 	}

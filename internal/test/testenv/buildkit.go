@@ -77,7 +77,7 @@ func ServeOutside(t testing.TB, handler http.Handler) string {
 
 func pathToBuildKitBinary(t testing.TB, name string) string {
 	t.Helper()
-	skipShort(t)
+	SkipShort(t)
 	program, err := pinned.Program(t.Context(), name, os.Stderr)
 	must(t, err)
 	return program

@@ -154,7 +154,7 @@ type PrivateDatabase struct {
 // NewPrivateDatabase starts a server that has settings in addition to those of the shared one.
 func NewPrivateDatabase(t testing.TB, settings map[string]string) PrivateDatabase {
 	t.Helper()
-	skipShort(t)
+	SkipShort(t)
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
 	config, server, err := startPostgresWith(ctx, settings)

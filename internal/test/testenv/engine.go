@@ -38,14 +38,13 @@ const defaultEngine = "unix:///var/run/docker.sock"
 // they must use unique names and clean up.
 func Engine(t testing.TB) string {
 	t.Helper()
-	skipShort(t)
 	RequirePrivileges(t)
 	if os.Getenv(EngineVariable) == ContainerdStore {
 		return RecentDocker(t, ContainerdStore)
 	}
 	// Under go test ./..., each package would start a daemon, and they would assign the same addresses on one bridge.
 	if !SelectedByName() && os.Getenv(EngineVariable) == "" && pingEngine(t.Context(), defaultEngine) != nil {
-		t.Skip("no container engine is running; make test and go test -run start one")
+		t.Skip("no container engine is running; make test-all and go test -run start one")
 	}
 	return servers.engine.getOrStart(t, func(ctx context.Context) (string, error) {
 		if address := os.Getenv(EngineVariable); address != "" {
@@ -126,7 +125,6 @@ done`
 // NewPrivateEngine starts an engine, and kills it and its containers after the test.
 func NewPrivateEngine(t testing.TB) *PrivateEngine {
 	t.Helper()
-	skipShort(t)
 	RequirePrivileges(t)
 	dockerd, err := exec.LookPath("dockerd")
 	if err != nil {

@@ -52,7 +52,7 @@ zone:
 // StartKnot starts Knot DNS with an empty zone, and stops it after the test.
 func StartKnot(t testing.TB, zone string) Knot {
 	t.Helper()
-	skipShort(t)
+	SkipShort(t)
 	dir, err := servers.tempDir("knot")
 	must(t, err)
 	address, secret := FreeAddress(t), base64.StdEncoding.EncodeToString([]byte(rand.Text()))

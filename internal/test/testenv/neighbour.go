@@ -49,7 +49,7 @@ func StartNeighbour(t testing.TB) *Neighbour {
 // StartUnconnectedNeighbour is like [StartNeighbour], but the namespace has only a loopback interface.
 func StartUnconnectedNeighbour(t testing.TB) *Neighbour {
 	t.Helper()
-	skipShort(t)
+	SkipShort(t)
 	RequirePrivileges(t)
 	n := &Neighbour{number: int(neighbours.Add(1))}
 	n.name = fmt.Sprintf("mesh%dn%d", os.Getpid(), n.number)

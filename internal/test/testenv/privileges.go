@@ -13,6 +13,7 @@ import (
 // unprivileged container may not, and neither may a test on a machine where dockerd has failed to start.
 func RequirePrivileges(t testing.TB) {
 	t.Helper()
+	SkipShort(t)
 	if missing := missingPrivilege(); missing != "" {
 		t.Skip("containers, mounts and network namespaces need " + missing)
 	}

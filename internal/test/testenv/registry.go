@@ -39,7 +39,7 @@ type DockerRegistry struct {
 // StartDockerRegistry starts a registry and stops it after the test.
 func StartDockerRegistry(t testing.TB, config RegistryConfig) *DockerRegistry {
 	t.Helper()
-	skipShort(t)
+	SkipShort(t)
 	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
 	defer cancel()
 	registry, err := startDockerRegistry(ctx, config)

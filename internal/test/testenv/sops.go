@@ -16,6 +16,7 @@ var majorVersionSuffix = regexp.MustCompile(`/v\d+$`)
 // RequireGoProgram puts a program in PATH, and returns its path. If there is none, it builds the package, once for each user.
 func RequireGoProgram(t testing.TB, pkg, version string) string {
 	t.Helper()
+	SkipShort(t)
 	name := path.Base(majorVersionSuffix.ReplaceAllString(pkg, ""))
 	cache, err := os.UserCacheDir()
 	must(t, err)

@@ -6,10 +6,9 @@
 //
 //	func TestMain(m *testing.M) { testenv.Run(m) }
 //
-// Without -run, the long tests are left out. Under -short, tests that request a server are skipped.
-// Run also checks for leaked goroutines. If
-// the test binary is killed or times out, a watchdog process sees its pipe close, kills the servers
-// and removes their directories.
+// Without -run, the long tests are left out. Under -short, tests that request a server, privileges or
+// an installed program are skipped. Run also checks for leaked goroutines. If the test binary is killed
+// or times out, a watchdog process sees its pipe close, kills the servers and removes their directories.
 package testenv
 
 import (
@@ -93,7 +92,7 @@ type lazy[T any] struct {
 
 func (l *lazy[T]) getOrStart(t testing.TB, start func(context.Context) (T, error)) T {
 	t.Helper()
-	skipShort(t)
+	SkipShort(t)
 	l.once.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 		defer cancel()
@@ -105,12 +104,25 @@ func (l *lazy[T]) getOrStart(t testing.TB, start func(context.Context) (T, error
 	return l.value
 }
 
-// skipShort skips the test when go test runs with -short. Call it before starting a server.
-func skipShort(t testing.TB) {
+// SkipShort leaves a test to make test-all, because make test passes -short. Call it before starting a server. A test must
+// not do less under -short instead: CI does not repeat a test that has passed.
+func SkipShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("-short starts no servers; make test does")
+		t.Skip("-short leaves this test to make test-all")
 	}
+}
+
+// RequireInstalled returns the path of a program that make test does not install. It skips the test under -short, and if the
+// program is missing.
+func RequireInstalled(t testing.TB, program string) string {
+	t.Helper()
+	SkipShort(t)
+	path, err := exec.LookPath(program)
+	if err != nil {
+		t.Skipf("%s is not installed; run scripts/deps", program)
+	}
+	return path
 }
 
 // stopAll stops the servers, newest first, and removes their files.

@@ -69,9 +69,7 @@ func TestLongServersDoNotOutliveTheTests(t *testing.T) {
 	if os.Getenv("TESTENV_DIE") != "" {
 		startServersAndHang(t)
 	}
-	if testing.Short() {
-		t.Skip("starts a server of its own")
-	}
+	testenv.SkipShort(t)
 	t.Parallel()
 	self, err := os.Executable()
 	if err != nil {

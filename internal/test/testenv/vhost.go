@@ -19,7 +19,7 @@ import (
 // the same account names.
 func CleanBroker(t testing.TB) BrokerInfo {
 	t.Helper()
-	skipShort(t)
+	SkipShort(t)
 	if broker, ok := servers.leased.Load(t); ok {
 		return broker.(BrokerInfo)
 	}

@@ -15,9 +15,6 @@ func TestMain(m *testing.M) { testenv.Run(m) }
 // Older Docker versions allow several networks with the same name. The name is then ambiguous, so the host
 // must remove the duplicates.
 func TestEnsureNetworkRemovesDuplicates(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs a container engine")
-	}
 	e, err := Open(testenv.Engine(t))
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/test/golden"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 const unitFile = "../../../packages/mesh-host.service"
@@ -19,9 +20,7 @@ func TestPackagedUnitIsUpToDate(t *testing.T) {
 }
 
 func TestPackagedUnitPassesSystemdVerify(t *testing.T) {
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		t.Skip("systemd-analyze is not installed")
-	}
+	testenv.RequireInstalled(t, "systemd-analyze")
 	out, err := exec.Command("systemd-analyze", "verify", unitFile).CombinedOutput()
 	for line := range strings.Lines(string(out)) {
 		// mesh-host and Docker may not be installed on the test machine.

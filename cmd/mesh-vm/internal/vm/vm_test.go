@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func must(t *testing.T, err error) {
@@ -44,6 +45,7 @@ func (m machine) wantDisk(t *testing.T, start string, size int) {
 }
 
 func TestPersistentDiskGrowsButIsNeverReplacedOrShrunk(t *testing.T) {
+	testenv.RequireInstalled(t, "qemu-img")
 	m := newMachine(t)
 	must(t, m.prepareDisks(t.Context(), rawImage(t, "first")))
 	next := rawImage(t, "second")
@@ -57,6 +59,7 @@ func TestPersistentDiskGrowsButIsNeverReplacedOrShrunk(t *testing.T) {
 }
 
 func TestResetDiskStartsFromTheImage(t *testing.T) {
+	testenv.RequireInstalled(t, "qemu-img")
 	m := newMachine(t)
 	for _, content := range []string{"first", "second"} {
 		config := rawImage(t, content)
@@ -67,6 +70,7 @@ func TestResetDiskStartsFromTheImage(t *testing.T) {
 }
 
 func TestRawImageThatLooksLikeQCOW2StaysRaw(t *testing.T) {
+	testenv.RequireInstalled(t, "qemu-img")
 	disguised := filepath.Join(t.TempDir(), "disguised")
 	_, err := qemuImage(t.Context(), "create", "-f", "qcow2", "-F", "raw", "-b", rawImage(t, "another file").Image, disguised)
 	must(t, err)

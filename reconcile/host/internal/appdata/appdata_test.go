@@ -191,6 +191,7 @@ func (n *node) assertRevertKeeps(want ...string) {
 }
 
 func TestRestore(t *testing.T) {
+	testenv.RequireInstalled(t, "restic")
 	target := t.TempDir()
 	newNode(t, target).assertFails(command.BackupSave, "is not the mesh's backup target")
 	newNode(t, target).do(command.BackupPrepare)

@@ -5,11 +5,13 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 func TestPointLeavesOutVolumesOverItsLimit(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	n := newNode(t, "", volumePart("uploads"), volumePart("sqlite"))
 	for name, size := range map[string]int{"uploads": 200_000, "sqlite": 50_000} {
 		dir, err := n.Volume(t.Context(), "", name, true)

@@ -18,6 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/files"
 	"github.com/mesh-control/mesh/internal/protocol/filecopy"
 	"github.com/mesh-control/mesh/internal/protocol/stream"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
@@ -63,6 +64,7 @@ func (n *node) receivePast(grant command.PastGrant) string {
 
 func TestSendPastFiles(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	n := newNode(t, "",
 		command.BackupPart{Kind: api.PartVolume, Name: "files"}, command.BackupPart{Kind: api.PartVolume, Name: "photos"},
 		command.BackupPart{Kind: api.PartPath, Name: "/srv/key", Path: "/srv/key"})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/fstest"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
@@ -34,6 +35,7 @@ func (n *node) describeTree(dir string) string {
 
 func TestUndoOfACopyReturnsOnlyTheReplacedFiles(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	const sqlite = "SQLite format 3\x00"
 	n := newNode(t, "", volumePart("files"))
 	dir := n.Path("/volumes/files")

@@ -16,6 +16,7 @@ func sqliteFile(content string) string { return fmt.Sprintf("%-512s", "SQLite fo
 
 func TestPointHasTheDatabasesOfALargeVolume(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	for name, pauseSeconds := range map[string]int{"paused": 1, "in place": 0} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

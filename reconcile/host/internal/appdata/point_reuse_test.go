@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
@@ -16,6 +17,7 @@ const uploadBytes = 2 * minReusableBytes
 
 // newNodeWithUpload returns a node whose volume has a file that does not compress, and that file's content.
 func newNodeWithUpload(t *testing.T) (*node, string) {
+	testenv.RequireInstalled(t, "restic")
 	t.Parallel()
 	n := newNode(t, "", volumePart("data"))
 	n.in.Module = "shop"

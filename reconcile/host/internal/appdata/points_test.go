@@ -12,6 +12,7 @@ import (
 
 func TestRestorePointNeedsNoTargetAndExpires(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	n := newNode(t, "", volumePart("data"))
 	n.in.Point = "point"
 	n.write("/volumes/data/file", "saved")

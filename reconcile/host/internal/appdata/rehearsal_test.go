@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
@@ -29,6 +30,7 @@ func (n *node) hashTree(dir string) map[string]string {
 
 func TestCommandsOfARehearsalLeaveTheTargetIdentical(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	target := t.TempDir()
 	n := newNode(t, target, volumePart("files"))
 	n.write("/volumes/files/a", "saved")

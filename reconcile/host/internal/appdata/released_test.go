@@ -10,12 +10,14 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
 	"github.com/mesh-control/mesh/internal/test/released"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 func TestBackupOfEachReleaseRestores(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	released.Each(t, 2, func(t *testing.T, data released.Data) {
 		key, err := backupfile.ReadKeyFile(data.Path(released.KeyFile), nil)
 		if err != nil {
@@ -46,6 +48,7 @@ func TestBackupOfEachReleaseRestores(t *testing.T) {
 
 func TestRestorePointOfEachReleaseRestores(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	released.Each(t, 4, func(t *testing.T, data released.Data) {
 		n := newNode(t, t.TempDir())
 		n.runner.StateDir = data.Path("node/state")

@@ -11,6 +11,7 @@ import (
 )
 
 func TestUploadsDelayNoPointRestoreOrCancellation(t *testing.T) {
+	testenv.RequireInstalled(t, "restic")
 	n := newNode(t, t.TempDir())
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
@@ -24,6 +25,7 @@ func (n vmNode) Exec(context.Context, string, []string, io.Reader, io.Writer) er
 
 func TestVMBackupNeverReadsAChangingDisk(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	const dir = "/volumes/vm.vm"
 	n := newNode(t, t.TempDir(), command.BackupPart{Kind: api.PartVolume, Name: "vm.vm"})
 	n.do(command.BackupPrepare)

@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 )
 
 func TestOnlyTheWriterChangesTheTarget(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "restic")
 	n := newNode(t, t.TempDir(), command.BackupPart{BackupPart: api.BackupPart{Kind: api.PartVolume, Name: "files"}})
 	n.write("/volumes/files/a", "text")
 	n.in.Time = time.Now()

@@ -15,7 +15,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/test/golden"
-	"github.com/mesh-control/mesh/internal/test/promtest"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
@@ -78,7 +78,7 @@ mesh_certificate_renewal_timestamp_seconds{name="app-0000.example.org",source="m
 		}
 	})
 	t.Run("pass promtool", func(t *testing.T) {
-		lint := exec.CommandContext(t.Context(), promtest.Program(t, "promtool"), "check", "metrics")
+		lint := exec.CommandContext(t.Context(), testenv.RequireInstalled(t, "promtool"), "check", "metrics")
 		lint.Stdin = strings.NewReader(text)
 		if out, err := lint.CombinedOutput(); err != nil {
 			t.Errorf("promtool check metrics: %v\n%s", err, out)

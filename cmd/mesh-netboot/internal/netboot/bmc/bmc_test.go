@@ -111,9 +111,7 @@ func TestRedfishRefusesAnUntrustedCertificate(t *testing.T) {
 }
 
 func TestIPMIPower(t *testing.T) {
-	if _, err := exec.LookPath("ipmi_sim"); err != nil {
-		t.Skip("ipmi_sim is not installed; run make deps")
-	}
+	testenv.RequireInstalled(t, "ipmi_sim")
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"power": "0", "changes": "",

@@ -10,13 +10,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func run(t testing.TB, input, program string, args ...string) string {
 	t.Helper()
-	if _, err := exec.LookPath(program); err != nil {
-		t.Skip(program, "is not installed; run make deps")
-	}
+	testenv.RequireInstalled(t, program)
 	cmd := exec.Command(program, args...)
 	cmd.Stdin = strings.NewReader(input)
 	output, err := cmd.CombinedOutput()

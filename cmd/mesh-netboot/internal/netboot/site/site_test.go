@@ -327,9 +327,7 @@ func rawImage() []byte {
 }
 
 func TestImagesAreCheckedAndCached(t *testing.T) {
-	if _, err := exec.LookPath("qemu-img"); err != nil {
-		t.Skip("qemu-img is not installed; run make deps")
-	}
+	testenv.RequireInstalled(t, "qemu-img")
 	r, raw, dir := newRig(t), rawImage(), t.TempDir()
 	must(t, os.WriteFile(dir+"/raw", raw, 0o644))
 	must(t, exec.Command("qemu-img", "convert", "-f", "raw", "-O", "qcow2", dir+"/raw", dir+"/qcow2").Run())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/internal/protocol/backupstore"
+	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
@@ -50,6 +51,7 @@ func writeSplitState(w io.Writer, key backupfile.Key) error {
 }
 
 func TestFetchWritesTheStateAtATargetAsABackupFile(t *testing.T) {
+	testenv.RequireInstalled(t, "restic")
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

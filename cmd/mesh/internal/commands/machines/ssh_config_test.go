@@ -6,10 +6,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/mesh-control/mesh/internal/test/testenv"
 )
 
 func TestSSHConfigSurvivesOddPaths(t *testing.T) {
 	t.Parallel()
+	testenv.RequireInstalled(t, "ssh")
 	dir := filepath.Join(t.TempDir(), "100% a $b")
 	program, seen := filepath.Join(dir, "mesh"), filepath.Join(dir, "seen")
 	if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(program, []byte("#!/bin/sh\nprintf '%s|' \"$@\" >>\"${0%/*}/seen\"\n"), 0o700)); err != nil {
