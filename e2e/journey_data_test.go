@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// dataSteps put the application's data at risk, and then follow Mesh's output. Most stop the module twice, which is too slow for make test.
+// dataSteps put the application's data at risk, and then follow Mesh's output. Most stop the module twice, which is too slow for
+// make test-all.
 var dataSteps = []journeyStep{
 	{"undo an import", (*journey).undoImport},
 	{"undo a restore", (*journey).undoRestore},

@@ -2,7 +2,7 @@ package e2e
 
 import "fmt"
 
-// releaseSteps fail or undo a release. Each takes several releases, which is too slow for make test.
+// releaseSteps fail or undo a release. Each takes several releases, which is too slow for make test-all.
 var releaseSteps = []journeyStep{
 	{"push a failing migration", (*journey).pushFailingMigration},
 	{"push pending config", func(j *journey, c *checkout) { j.deploy(c); c.run("%s", j.nextConfigCommand()); j.releaseNews(0) }},

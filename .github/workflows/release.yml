@@ -78,7 +78,7 @@ jobs:
         with:
           name: dist
           path: ${{ runner.temp }}/dist
-      - run: make test-packages
+      - run: make test-long GROUP=packages
         env:
           MESH_TEST_RELEASE: ${{ runner.temp }}/dist
           SKIPS: expected

@@ -40,7 +40,7 @@ func (l *load) during(action func()) {
 	ctx, stop := context.WithCancel(l.Context())
 	defer l.clients.Wait()
 	defer stop()
-	// The pauses leave processor time for the deploy and, in `make test`, for other tests.
+	// The pauses leave processor time for the deploy and, in `make test-long`, for other tests.
 	interval := testenv.Scale(250*time.Millisecond, 50*time.Millisecond)
 	pauses := map[string]time.Duration{"/": interval, "/sql": testenv.Scale(3*time.Second, time.Second), "/slow": 0}
 	for _, m := range l.nodes {

@@ -24,7 +24,7 @@
 //
 // # Design
 //
-//   - Namespaces start fast enough for `make test`, whose tests in e2e/lab share one lab. Machines share a kernel, so
+//   - Namespaces start fast enough for `make test-long`, whose tests in e2e/lab share one lab. Machines share a kernel, so
 //     power loss never drops unsynced writes.
 //   - Overlays avoid building an image that would go out of date. /var/lib/docker cannot be on an overlay and is
 //     private too.

@@ -18,7 +18,7 @@ import (
 	"github.com/mesh-control/mesh/internal/build/goflags"
 )
 
-// A mutant that leaves a variable unused would otherwise be found only by make test-mutants.
+// A mutant that leaves a variable unused would otherwise be found only by make test-long GROUP=mutants.
 func TestEachMutantOfTheProductCompiles(t *testing.T) {
 	fset := token.NewFileSet()
 	config := types.Config{Importer: importer.ForCompiler(fset, "gc", compileDependencies(t))}

@@ -2,7 +2,7 @@
 //
 // testdata has one archive for each release, from a mesh of one node with throwaway keys. It is an installation directory without
 // its servers' data, programs and logs, and with the files that the constants name. To add a release, list it in [All], run
-// make test-api, and commit the new archive.
+// make test-long GROUP=api, and commit the new archive.
 package released
 
 import (

@@ -22,7 +22,7 @@ func EngineSubtests(engine string) string {
 	return fmt.Sprintf("%[1]s/^%[2]s$|%[1]s/./^%[2]s$", EachEngineTests, engine)
 }
 
-// LeftOutByDefault returns the pattern of the tests that neither make test nor a plain go test runs.
+// LeftOutByDefault returns the pattern of the tests that neither make test-all nor a plain go test runs.
 func LeftOutByDefault() string { return LongTests + "|" + EngineSubtests("podman") }
 
 // SelectedByName reports whether go test was given -run, -bench or -fuzz. scripts/test always passes -run.

@@ -29,8 +29,8 @@ func Soaking(t testing.TB, minRounds int) func(round int) bool {
 	return func(round int) bool { return round < minRounds || time.Now().Before(end) }
 }
 
-// Scale returns normalValue under `make test` and soakValue under `make soak`, which runs the tests that have
-// "Soak" in their names.
+// Scale returns normalValue under `make test-long` and soakValue under `make soak`, which runs the tests that
+// have "Soak" in their names.
 func Scale[T any](normalValue, soakValue T) T {
 	if os.Getenv(soakVariable) == "" {
 		return normalValue

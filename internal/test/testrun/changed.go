@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testrun/internal/affected"
 )
 
-// changedTier is the part of make test that the changes since options.base can affect.
+// changedTier is the part of make test-all that the changes since options.base can affect.
 const changedTier = "changed"
 
 // findChangedTier returns the parts of [changedTier]. Those nearest to the changes are first, because they fail soonest.

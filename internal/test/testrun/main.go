@@ -1,5 +1,5 @@
 // Command testrun runs go test for scripts/test. It prints progress while the tests run, then the
-// failures, the skips with their reasons, and the totals. CONTRIBUTING.md describes its options.
+// failures, the skips with their reasons, and the totals. docs/development/testing.md describes its options.
 //
 // Usage:
 //
@@ -41,8 +41,13 @@ type options struct {
 }
 
 func main() {
-	if len(os.Args) > 2 && os.Args[1] == measureArgument {
-		os.Exit(runMeasured(os.Args[2:]))
+	if len(os.Args) > 3 && os.Args[1] == measureArgument {
+		flags, err := readSkipFlag(os.Args[2])
+		if err != nil {
+			fmt.Println("testrun:", err)
+			os.Exit(1)
+		}
+		os.Exit(runMeasured(slices.Concat(os.Args[3:], flags)))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
@@ -79,21 +84,21 @@ func printDeps(groups []string) error {
 func parseOptions() options {
 	var o options
 	flag.StringVar(&o.packages, "packages", "./...", "package patterns, separated by spaces")
-	flag.StringVar(&o.tier, "tier", "all", "tests to run: unit, integration, e2e, standard, changed, long or all")
+	flag.StringVar(&o.tier, "tier", "all", "tests to run: quick, rest, standard, changed, long or all")
 	flag.StringVar(&o.base, "base", "main", "branch or commit that the changed tier compares with")
 	flag.StringVar(&o.groups, "groups", "", "stages for the long tier, separated by spaces; the default is every long one")
 	flag.StringVar(&o.skips, "skips", "any", "which skipped tests to allow without failing the run: any, expected (those listed in skips.go) or none")
 	flag.StringVar(&o.log, "log", os.DevNull, "file that receives the output of go test -json")
 	flag.Parse()
 	o.goFlags = flag.Args()
-	if slices.Contains(o.goFlags, "-race") {
-		o.races = testenv.RaceReports()
-	}
 	return o
 }
 
 // errFailed means that the run failed and the summary has already explained why, so main prints nothing more.
 var errFailed = errors.New("tests failed")
+
+// nothingToRun has the message of each tier that may select no package.
+var nothingToRun = map[string]string{changedTier: "No test is affected.", restTier: "Every test has passed already."}
 
 func runTestStages(ctx context.Context, o options, out io.Writer) error {
 	accept, err := skipPolicy(o.skips)
@@ -104,21 +109,29 @@ func runTestStages(ctx context.Context, o options, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if o.tier == changedTier && len(commands) == 0 {
-		fmt.Fprintln(out, "No test is affected.")
+	if note := nothingToRun[o.tier]; note != "" && len(commands) == 0 {
+		fmt.Fprintln(out, note)
 		return nil
 	}
-	log, err := os.Create(o.log)
+	mode := os.O_TRUNC
+	if o.tier == restTier {
+		mode = os.O_APPEND
+	}
+	log, err := os.OpenFile(o.log, os.O_WRONLY|os.O_CREATE|mode, 0o644)
 	if err != nil {
 		return fmt.Errorf("create the test log: %w", err)
 	}
 	defer log.Close()
+	if slices.ContainsFunc(commands, func(s invocation) bool { return slices.Contains(slices.Concat(s.flags, o.goFlags), "-race") }) {
+		o.races = testenv.RaceReports()
+	}
 	if o.races != "" {
 		if err := emptyRaceReports(o.races); err != nil {
 			return fmt.Errorf("prepare the directory for race reports: %w", err)
 		}
 	}
 	r := newReport(out, slices.Contains(o.goFlags, "-v"))
+	r.quick = o.tier == quickTier
 	for _, s := range commands {
 		r.startInvocation(s)
 		if err := runInvocation(ctx, o, s, r, log); err != nil {
@@ -141,9 +154,12 @@ func plan(ctx context.Context, o options, out io.Writer) ([]invocation, error) {
 		return nil, err
 	}
 	var parts []stage
-	if o.tier == changedTier {
+	switch o.tier {
+	case changedTier:
 		parts, err = findChangedTier(ctx, o, out)
-	} else {
+	case restTier:
+		parts, err = findRestTier(o)
+	default:
 		parts, err = findTier(o.tier, strings.Fields(o.groups))
 	}
 	if err != nil {
@@ -172,7 +188,12 @@ func runInvocation(ctx context.Context, o options, s invocation, r *report, log 
 		return fmt.Errorf("serve the shared brokers: %w", err)
 	}
 	defer stopBrokers()
-	wrapper := fmt.Sprintf(`-exec="%s" %s`, self, measureArgument)
+	skipFile, err := writeSkipFile(s.skipIn)
+	if err != nil {
+		return fmt.Errorf("list the tests to leave out: %w", err)
+	}
+	defer os.Remove(skipFile)
+	wrapper := fmt.Sprintf(`-exec="%s" %s "%s"`, self, measureArgument, skipFile)
 	// Skip vet, which make lint runs. Disable result caching, because go test does not track the sources of
 	// the programs that tests build. The caller's flags come last and override these.
 	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=60m", wrapper}, s.flags, s.packages, o.goFlags)

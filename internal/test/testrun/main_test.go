@@ -106,12 +106,10 @@ func TestTierSelectsEachPackageOnce(t *testing.T) {
 	t.Parallel()
 	packages := []string{"./schema", "./e2e/new", "./genesis", "./reconcile", "./e2e/lab"}
 	for tier, want := range map[string][]string{
-		"unit":        {"./e2e/lab ./genesis ./reconcile ./schema ./e2e/new"},
-		"integration": {"./reconcile ./schema"},
-		"e2e":         {"./genesis ./e2e/new"},
-		"standard":    {"./genesis ./reconcile ./schema ./e2e/new"},
-		"all":         {"./reconcile ./schema", "./e2e/lab ./genesis ./e2e/new"},
-		"typo":        nil,
+		"quick":    {"./genesis ./reconcile ./schema ./e2e/new"},
+		"standard": {"./genesis ./reconcile ./schema ./e2e/new"},
+		"all":      {"./reconcile ./schema", "./e2e/lab ./genesis ./e2e/new"},
+		"typo":     nil,
 	} {
 		parts, err := findTier(tier, nil)
 		var got []string

@@ -44,6 +44,7 @@ type result struct {
 type report struct {
 	out      io.Writer
 	verbose  bool
+	quick    bool // the rest tier runs the skipped tests, so they are only counted
 	started  time.Time
 	problems []string // errors of the test run as a whole, not of any one package
 
@@ -51,6 +52,7 @@ type report struct {
 	partial                 []byte // output after the last newline, buffered until the line is complete
 	running                 map[testID]*result
 	passed, failed, skipped []*result
+	left                    int // tests that the quick tier has skipped
 	packages                []*result
 	tags                    []string // the -tags flag of the current go test command
 	env                     []string // the variables that it sets
@@ -136,6 +138,10 @@ func (r *report) recordTestResult(test *result, action string) {
 		test.output = nil
 		r.passed = append(r.passed, test)
 	case "skip":
+		if r.quick {
+			r.left++
+			return
+		}
 		r.skipped = append(r.skipped, test)
 	default:
 		test.tags = r.tags

@@ -12,7 +12,8 @@ import (
 type selection struct {
 	packages  func(dir string) bool
 	tag       string
-	run, skip string // patterns for go test
+	run, skip string            // patterns for go test
+	skipIn    map[string]string // replaces skip for the package in an absolute directory
 	flags     []string
 	env       []string // added to the environment of the tests
 }
@@ -23,6 +24,7 @@ type invocation struct {
 	flags    []string
 	env      []string
 	packages []string
+	skipIn   map[string]string
 }
 
 // invocation returns the command that runs the selected tests of the given packages.
@@ -34,7 +36,7 @@ func (s selection) invocation(name string, packages []string) invocation {
 	if s.tag != "" {
 		flags = append(flags, "-tags="+s.tag)
 	}
-	command := invocation{name: name, flags: append(flags, s.flags...), env: s.env}
+	command := invocation{name: name, flags: append(flags, s.flags...), env: s.env, skipIn: s.skipIn}
 	for _, importPath := range slices.SortedStableFunc(slices.Values(packages), comparePackagesSlowestFirst) {
 		if s.packages(relativePackagePath(importPath)) {
 			command.packages = append(command.packages, importPath)

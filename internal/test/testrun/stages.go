@@ -42,17 +42,19 @@ type stageKind int
 const (
 	long     stageKind = iota // run by make test-long without GROUP
 	always                    // run by CI for every change
-	special                   // has a target of its own, or runs only by name
+	special                   // run by make test-long only by name
 	optional                  // not required for a release
 )
 
 var stages = []stage{
 	{name: "run", minutes: 10, kind: always, script: "trap 'make clean' EXIT; make clean; make run; make run"},
-	{name: "test", minutes: 15, kind: always, script: "make test"},
+	{name: "test", minutes: 25, kind: always, script: "make test; make test-all TIER=rest"},
 	{name: "lint", minutes: 6, kind: always, script: "make lint"},
-	{name: "cross-compile", minutes: 6, kind: always, script: "make cross-compile"},
-	{name: "race-short", minutes: 5, kind: always, script: "make race-short"},
+	{name: "cross-compile", minutes: 6, kind: always, script: "scripts/cross-compile"},
 	{name: "api", minutes: 3, kind: always, deps: "test", tests: compatTests("^TestReleased")},
+	{name: "race-short", minutes: 5, kind: always, deps: "test", tests: selection{
+		packages: isConcurrent, skip: testenv.LeftOutByDefault(), flags: []string{"-race"}, env: []string{"CGO_ENABLED=1"},
+	}},
 
 	{name: "lab", minutes: 35, tests: selection{packages: in("./e2e/lab"), skip: ledgerTests + "|" + cloudTests + "|" + recreateTests + "|" + loopTests}},
 	{name: "loop", minutes: 32, tests: selection{packages: in("./e2e/lab"), run: loopTests}},
@@ -103,12 +105,20 @@ var stages = []stage{
 	{name: "fuzz", minutes: 30, kind: special, script: "scripts/deps test; scripts/fuzz 10s"},
 
 	{name: "bench", minutes: 180, kind: optional, script: "make bench"},
-	{name: "race", minutes: 180, kind: optional, script: "make race"},
+	{name: "race", minutes: 180, kind: optional, script: "scripts/deps; scripts/test -race -timeout 3h"},
 	{name: "soak", minutes: 600, kind: optional, script: "make soak"},
 }
 
 func compatTests(run string) selection {
 	return selection{packages: in("./e2e/compat"), tag: "compat", run: run}
+}
+
+func isConcurrent(dir string) bool {
+	return strings.HasPrefix(dir+"/", "./internal/network/ingress/") || in(
+		"./internal/bus", "./internal/protocol/stream", "./internal/work", "./reconcile/extension",
+		"./reconcile/internal/machines/dispatch", "./reconcile/internal/machines/streams",
+		"./reconcile/host/commands", "./reconcile/host/services", "./reconcile/host/internal/runner",
+	)(dir)
 }
 
 func isBuilder(dir string) bool {

@@ -143,7 +143,7 @@ func TestCheckHasAStageForEachPackagedTest(t *testing.T) {
 
 func TestFindTestStagesRejectsUnknownGroup(t *testing.T) {
 	t.Parallel()
-	if _, err := findTestStages([]string{"lab", "typo"}); err == nil || !strings.Contains(err.Error(), `"typo": use api, lab, `) {
+	if _, err := findTestStages([]string{"lab", "typo"}); err == nil || !strings.Contains(err.Error(), `"typo": use api, race-short, lab, `) {
 		t.Errorf("err = %v, want the unknown group and the known ones", err)
 	}
 }

@@ -22,10 +22,13 @@ func (r *report) printSummary(acceptSkip func(reason string) bool, o options) bo
 		r.problems = append(r.problems, fmt.Sprintf("unexpected skips with SKIPS=%s: %d", o.skips, rejected))
 	}
 	r.printRerunCommands(extractBuildTagFlags(o.goFlags))
-	if len(r.passed)+len(r.failed)+len(r.skipped) == 0 {
+	if len(r.passed)+len(r.failed)+len(r.skipped)+r.left == 0 {
 		r.problems = append(r.problems, "no tests ran: check PACKAGES, TIER, -tags and -run")
 	}
 	fmt.Fprintf(r.out, "\nLog: %s\n", o.log)
+	if r.left > 0 {
+		fmt.Fprintf(r.out, "Tests left to make test-all: %d\n", r.left)
+	}
 	for _, problem := range r.problems {
 		fmt.Fprintln(r.out, problem)
 	}

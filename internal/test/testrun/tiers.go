@@ -20,7 +20,7 @@ var slowest = []string{
 	"./reconcile/internal/observe/dashboard", "./reconcile/internal/network/routing", "./builder", "./modules", "./cmd/mesh-builder", "./internal/bus",
 }
 
-// standardTests returns the tests of make test in some packages.
+// standardTests returns the tests of make test-all in some packages.
 func standardTests(packages func(dir string) bool) selection {
 	return selection{
 		packages: func(dir string) bool { return packages(dir) && !slices.Contains(longPackages, dir) },
@@ -39,27 +39,29 @@ func mixedTests(packages func(dir string) bool) selection {
 // longPackages contain only long tests.
 var longPackages = []string{"./e2e/lab", "./e2e/bare"}
 
+// mainLoopTests are the only tests of make test that start servers.
+const mainLoopTests = "^TestMainLoop"
+
 // findTier returns the parts of a tier.
 func findTier(tier string, groups []string) ([]stage, error) {
-	integration := stage{name: "unit and integration", tests: standardTests(isIntegration)}
-	e2e := stage{name: "e2e", tests: standardTests(isEndToEnd)}
 	switch tier {
-	case "unit":
-		return []stage{{name: "unit", tests: selection{packages: isAnyPackage, flags: []string{"-short"}}}}, nil
-	case "integration":
-		return []stage{integration}, nil
-	case "e2e":
-		return []stage{e2e}, nil
+	case quickTier:
+		short := standardTests(isAnyPackage)
+		short.skip += "|" + mainLoopTests
+		short.flags = []string{"-short"}
+		mainLoop := selection{packages: in("./cmd/mesh"), run: mainLoopTests}
+		return []stage{{name: "main loop", tests: mainLoop}, {name: "unit", tests: short}}, nil
 	case "standard":
 		return []stage{{name: "unit, integration and e2e", tests: mixedTests(isAnyPackage)}}, nil
 	case "long":
 		return findTestStages(groups)
 	case "all": // labs would starve the integration tests of CPU
-		integration.tests = selection{packages: isIntegration}
-		e2e.tests = selection{packages: isEndToEnd}
-		return []stage{integration, e2e}, nil
+		return []stage{
+			{name: "unit and integration", tests: selection{packages: isIntegration}},
+			{name: "e2e", tests: selection{packages: isEndToEnd}},
+		}, nil
 	}
-	return nil, fmt.Errorf("unknown tier %q: use unit, integration, e2e, standard, changed, long or all", tier)
+	return nil, fmt.Errorf("unknown tier %q: use quick, rest, standard, changed, long or all", tier)
 }
 
 // planInvocations returns a go test command for each stage that selects some of the packages.
