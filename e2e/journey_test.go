@@ -22,6 +22,8 @@ import (
 //  2. Every acknowledged write is readable, unless the step asked to delete it.
 //  3. The hint of a refusal works, and keeps rule 2.
 //  4. Status, behind, plan and the dashboard agree on what is behind, and on the commit that serves.
+//
+// MESH_SOAK_SEED chooses the order of the steps. Add a step for each new command that changes a module.
 func TestJourney(t *testing.T) { newJourney(t).play(journeySteps, len(journeySteps)) }
 
 func TestLongJourneyUndoesMistakes(t *testing.T) { newJourney(t).play(dataSteps, len(dataSteps)) }

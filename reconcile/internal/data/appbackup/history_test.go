@@ -19,6 +19,7 @@ import (
 
 // The history test overlaps random operations and faults while two ledgers acknowledge writes. It then removes the faults,
 // follows Mesh's advice, and checks that every write is present or was reported, and that every success was true.
+// A failure prints a shortened history, unless MESH_HISTORY_SHORTEN=no. Add every operation that changes where data lives.
 
 // Seeds 8 to 11 have each kind of provider, and three of them complete a restore, which a mutant requires.
 func TestHistory(t *testing.T) { checkHistories(t, 8, 4) }
