@@ -326,7 +326,7 @@ UNION SELECT 'public access' WHERE has_database_privilege('public', 'my-shop', '
 }
 
 func TestKeptNameIsNeverTruncated(t *testing.T) {
-	d := databaseCopier{&task{Run: "run"}, api.BackupPart{Name: strings.Repeat("x", 60)}, "run_2"}
+	d := databaseCopier{task: &task{Run: "run"}, part: api.BackupPart{Name: strings.Repeat("x", 60)}, id: "run_2"}
 	if got, want := d.keptName(), "mesh_reverted_run_2"; got != want {
 		t.Errorf("name = %q, want %q", got, want)
 	}

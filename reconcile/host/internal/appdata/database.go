@@ -3,7 +3,6 @@ package appdata
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -18,6 +17,8 @@ type databaseCopier struct {
 	*task
 	part api.BackupPart
 	id   string
+	// prefetched is nil unless the download has been started in advance.
+	prefetched *prefetchedDump
 }
 
 func (d databaseCopier) restoredName() string { return "mesh_restored_" + d.id }
@@ -193,28 +194,6 @@ func (d databaseCopier) loadOptions(owner string) []string {
 
 func (d databaseCopier) pgRestore(ctx context.Context, readAll bool, options ...string) error {
 	return d.pipeDump(ctx, readAll, append([]string{"pg_restore", "--no-owner", "--no-privileges"}, options...)...)
-}
-
-// pipeDump pipes the dump to a program. Unless readAll is set, the download stops when the program exits.
-func (d databaseCopier) pipeDump(ctx context.Context, readAll bool, program ...string) error {
-	reader, writer := io.Pipe()
-	download, stop := context.WithCancel(ctx)
-	dumped := make(chan error, 1)
-	go func() {
-		err := d.copyDump(download, d.part, writer)
-		writer.CloseWithError(err)
-		dumped <- err
-	}()
-	err := d.exec(ctx, reader, io.Discard, program...)
-	if err == nil && readAll {
-		_, err = io.Copy(io.Discard, reader) // returns restic's error, if any
-	}
-	reader.Close()
-	stop()
-	if dumpErr := <-dumped; dumpErr != nil && errors.Is(err, dumpErr) {
-		return dumpErr
-	}
-	return err
 }
 
 func (d databaseCopier) swap(ctx context.Context) error { return d.administer(ctx, swapSQL) }

@@ -102,6 +102,9 @@ func (d databaseCopier) installedBySuperuser(quotedExtension string) bool {
 // readDump returns what pg_restore prints from the start of the dump. The text goes through a file in the container,
 // because Podman can drop the end of the output of a program that leaves input unread.
 func (d databaseCopier) readDump(ctx context.Context, file string, options ...string) (string, error) {
+	if text, ok := d.readPrefetchedHead(ctx, append(options, "--no-privileges")...); ok {
+		return text, nil
+	}
 	if err := d.pgRestore(ctx, false, append(options, "--file="+file)...); err != nil {
 		return "", err
 	}

@@ -31,10 +31,12 @@ type groupCopier struct {
 	id   string
 }
 
-func (g groupCopier) server() databaseCopier { return databaseCopier{g.task, g.main.BackupPart, g.id} }
+func (g groupCopier) server() databaseCopier {
+	return databaseCopier{task: g.task, part: g.main.BackupPart, id: g.id}
+}
 
 func (g groupCopier) copierFor(part command.BackupPart, id string) copier {
-	database := databaseCopier{g.task, part.BackupPart, id}
+	database := databaseCopier{task: g.task, part: part.BackupPart, id: id}
 	if part.Tool != "" {
 		return toolCopier{database, part.Tool}
 	}

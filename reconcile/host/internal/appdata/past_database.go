@@ -112,10 +112,13 @@ type postgresScratch struct{ owner string }
 func (p *postgresScratch) close() {}
 
 func (p *postgresScratch) load(ctx context.Context, d databaseCopier) (none api.DatabaseLogin, _ error) {
+	download := d.startDownload(ctx, d.part)
+	defer download.close()
+	d.prefetched = newPrefetchedDump(download)
 	if err := d.createRoles(ctx); err != nil {
 		return none, err
 	}
-	// Each read of a dump starts restic again, so the schema is read beside the load, unless that needs its locale.
+	// The schema is read beside the load, unless that needs its locale.
 	readSchema := sync.OnceValues(func() (string, error) { return d.readSchema(ctx) })
 	var reading sync.WaitGroup
 	defer reading.Wait()

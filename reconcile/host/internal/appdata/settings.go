@@ -13,6 +13,9 @@ var databaseSetting = regexp.MustCompile(`(?m)^ALTER DATABASE ` + sqlName + ` SE
 
 // readSchema returns the dump as a script without data, which starts by creating the database.
 func (d databaseCopier) readSchema(ctx context.Context) (string, error) {
+	if script, ok := d.readPrefetchedHead(ctx, "--create", "--schema-only"); ok {
+		return script, nil
+	}
 	file := "/tmp/" + d.restoredName() + "-" + rand.Text()
 	defer d.removeFiles(ctx, file)
 	if err := d.pipeDump(ctx, false, "pg_restore", "--no-owner", "--create", "--schema-only", "--file="+file); err != nil {
