@@ -64,6 +64,7 @@ func (t *task) saveDumpFile(ctx context.Context, part api.BackupPart, write func
 
 // copyDump writes a saved dump to w.
 func (t *task) copyDump(ctx context.Context, part api.BackupPart, w io.Writer) error {
+	w = io.MultiWriter(w, &t.dumpRead)
 	match := dumpSnapshot.FindStringSubmatch(part.Snapshot)
 	if match == nil {
 		return t.store.Dump(ctx, part.Snapshot, backupstore.StreamName(part.Kind), w)
