@@ -365,13 +365,13 @@ func TestEachMutantMatchesTheSource(t *testing.T) {
 	}
 }
 
-func TestEachMutantIsCaughtByATestOfMakeTest(t *testing.T) {
+func TestEachMutantIsCaughtByATestOfMakeTestAll(t *testing.T) {
 	for _, m := range mutants {
 		name, _, _ := strings.Cut(m.test, "/")
 		files, _ := filepath.Glob(filepath.Join(checkout, m.pkg, "*_test.go"))
 		exists := slices.ContainsFunc(files, func(file string) bool { return strings.Contains(golden.Read(t, file), "func "+name+"(") })
 		if !exists || regexp.MustCompile(testenv.LongTests).MatchString(name) {
-			t.Errorf("make test does not run %s, which catches the mutant %q", name, m.name)
+			t.Errorf("make test-all does not run %s, which catches the mutant %q", name, m.name)
 		}
 	}
 }

@@ -50,6 +50,9 @@ func (f *atFlag) find(ctx context.Context, a *cli.App, client *apiclient.Client,
 	if !f.isSet() {
 		return "", nil
 	}
+	if err := checkNotFuture(f.time, clock.Now().Local()); err != nil {
+		return "", err
+	}
 	needed.At = f.time.UTC()
 	if f.time.IsZero() {
 		needed.Backup = f.text

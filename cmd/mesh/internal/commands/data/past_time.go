@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/mesh-control/mesh/cmd/mesh/internal/cli"
 )
 
 // backupIDPattern matches the ID of a backup or restore point.
@@ -15,19 +17,25 @@ var errNoTime = errors.New("expected a time, such as 14:06, 'yesterday 14:06', '
 
 const shownTimeLayout = "2006-01-02 15:04:05 MST"
 
-// parsePastTime parses a time that is not after now. One without a zone is in that of now.
+// parsePastTime parses a time. One without a zone is in that of now.
 func parsePastTime(text string, now time.Time) (time.Time, error) {
 	at, err := parseTime(strings.Join(strings.Fields(text), " "), now)
 	switch {
 	case err != nil:
 		return time.Time{}, err
-	case at.After(now):
-		return time.Time{}, fmt.Errorf("%s is in the future; name the day too, as in 'yesterday 14:06', or the zone, as in 2027-01-31T14:06:00Z",
-			at.In(now.Location()).Format(shownTimeLayout))
 	case at.Before(time.Unix(0, 0)):
 		return time.Time{}, errNoTime
 	}
 	return at, nil
+}
+
+// checkNotFuture is apart from parsing, so that the validity of a command line does not depend on the time of day.
+func checkNotFuture(at, now time.Time) error {
+	if !at.After(now) {
+		return nil
+	}
+	return cli.UsageError("--at %s is in the future; name the day too, as in 'yesterday 14:06', or the zone, as in 2027-01-31T14:06:00Z",
+		at.In(now.Location()).Format(shownTimeLayout))
 }
 
 func parseTime(text string, now time.Time) (time.Time, error) {

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -41,6 +42,7 @@ func TestParsePastTime(t *testing.T) {
 	} {
 		t.Run(text, func(t *testing.T) {
 			at, err := parsePastTime(text, now)
+			err = cmp.Or(err, checkNotFuture(at, now))
 			got := at.UTC().Format(time.RFC3339)
 			if err != nil {
 				got = fmt.Sprint(err)
