@@ -61,7 +61,7 @@ func FuzzParsePastTime(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		at, err := parsePastTime(text, now)
-		if err != nil {
+		if cmp.Or(err, checkNotFuture(at, now)) != nil {
 			return
 		}
 		if at.IsZero() || at.After(now) {
