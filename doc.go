@@ -56,9 +56,11 @@
 //
 // Declared. The controller composes each node's declaration from its assignments. Composition is
 // a pure function, so plan and push compute the same result. Secrets stay sealed to their node.
+// The result is stored as parts, such as one module or one login, which are released separately.
 //
-//	reconcile/internal/release/delivery  Delivery.composeNode
-//	reconcile/compose                    Compose
+//	reconcile/internal/release/desired  Composer.composeNode
+//	reconcile/compose                   Compose
+//	reconcile/internal/model/parts      Split
 //
 // Pushed. "mesh push" checks that the declarations still match the plan shown, and starts a release
 // of each changed module. Each step signs and stores a node's next generation, and a reconciler
@@ -66,12 +68,12 @@
 // controller polls, builds and releases one module. Every release has the same order: providers,
 // release jobs, one replica, its soak, and then the others. The doc.go of package releases has each step.
 //
-//	reconcile/internal/release/delivery  Delivery.planPush
-//	reconcile/internal/release/delivery  Delivery.pushPlans
-//	reconcile/internal/release/releases  service.StartPush
-//	reconcile/internal/release/releases  divide
+//	reconcile/internal/release/releases  service.planPush
+//	reconcile/internal/release/releases  service.pushPlans
+//	reconcile/internal/release/plan      DividePush
+//	reconcile/internal/release/plan      Release
 //	reconcile/internal/release/releases  runner.advance
-//	reconcile/internal/release/delivery  Delivery.SendAll
+//	reconcile/internal/release/delivery  Delivery.Send
 //	reconcile/internal/release/delivery  Delivery.publishDeclaration
 //
 // Applied. The host verifies the signature, node, epoch and generation, and saves the declaration
@@ -87,6 +89,7 @@
 // The release then takes its next step, or is rolled back.
 //
 //	reconcile/internal/model/inventory   Inventory.handleHostMessage
+//	reconcile/internal/model/parts       Node.Running
 //	reconcile/internal/release/releases  wakeOnReport
 //	reconcile/internal/release/releases  runner.checkOutcome
 //

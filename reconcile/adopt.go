@@ -15,7 +15,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -100,6 +102,9 @@ func runInstallerTransaction(ctx context.Context, config Config, pool *store.Poo
 		if _, err := tx.Exec(ctx, `SELECT pg_advisory_xact_lock(hashtext('mesh.adopt'))`); err != nil {
 			return err
 		}
+		if err := delivery.CatchUp(ctx, tx); err != nil {
+			return err
+		}
 		return fn(c, tx)
 	})
 	return errors.Join(err, host.Stop(ctx))
@@ -172,20 +177,38 @@ func ensureFirstDeclaration(ctx context.Context, tx pgx.Tx, in AdoptInput) (Adop
 			}
 		}
 	}
-	if _, err := delivery.Compose(ctx, tx, secretStore, extension.Section{}, node); err != nil {
-		return out, err
-	}
-	declaration, blocked, err := delivery.Composed(ctx, tx, node)
+	composed, err := in.Config.composeNode(ctx, tx, node)
 	if err != nil {
 		return out, err
 	}
-	out.Blocked = blocked
+	out.Blocked = composed.Blocked
 	if pushed != nil {
 		out.Declaration = *pushed
 		return out, nil
 	}
-	if out.Declaration, err = delivery.Sign(in.Config.DeclarationKey, backup.FirstEpoch, declaration, 1); err != nil {
-		return out, err
+	update := delivery.UpdateTo(composed, composed.Wanted)
+	update.RetryAll = true
+	out.Declaration, err = in.Config.sendToInstaller(ctx, tx, backup.FirstEpoch, update)
+	return out, err
+}
+
+// composeNode composes a node without the extensions' sections and devices, and returns it.
+func (c Config) composeNode(ctx context.Context, tx pgx.Tx, node string) (parts.Node, error) {
+	if _, err := (desired.Composer{Secrets: c.newSecretStore()}).Compose(ctx, tx, nil, nil, node); err != nil {
+		return parts.Node{}, err
 	}
-	return out, delivery.Record(ctx, tx, out.Declaration, adoptedBy)
+	return delivery.ReadPushed(ctx, tx, node)
+}
+
+// sendToInstaller stores a node's next declaration, and returns it for the installer to hand to the host.
+func (c Config) sendToInstaller(ctx context.Context, tx pgx.Tx, epoch int64, update delivery.Update) (none schema.Declaration, _ error) {
+	sender := delivery.New(delivery.Config{Key: c.DeclarationKey, Epoch: epoch})
+	if _, err := sender.Send(ctx, nil, tx, delivery.Origin{By: adoptedBy, Installer: true}, update); err != nil {
+		return none, err
+	}
+	signed, err := delivery.LastPushed(ctx, tx, update.Node)
+	if err != nil {
+		return none, err
+	}
+	return *signed, nil
 }

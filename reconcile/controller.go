@@ -49,10 +49,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/observe/monitoring"
 	"github.com/mesh-control/mesh/reconcile/internal/observe/status"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/release/removal"
-	"github.com/mesh-control/mesh/reconcile/internal/release/rollout"
 	"github.com/mesh-control/mesh/reconcile/internal/release/window"
 	"github.com/mesh-control/mesh/reconcile/internal/workflows/departure"
 	"github.com/mesh-control/mesh/reconcile/internal/workflows/environments"
@@ -134,7 +134,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		UpstreamInterval: config.UpstreamInterval, Deployed: delivery.DeployedManifest, WebhookURL: routing.WebhookURL, Log: c.log,
 	})
 	deliveryExt := delivery.New(delivery.Config{
-		Bus: c.bus, Admin: config.Admin, Secrets: secretStore, Key: config.DeclarationKey, Epoch: config.Epoch, Log: c.log,
+		Bus: c.bus, Admin: config.Admin, Key: config.DeclarationKey, Epoch: config.Epoch, Log: c.log,
 	})
 	statusExt := status.Extension(status.Config{
 		Mesh: config.Mesh, Version: config.Version, Builds: buildsExt, Delivery: deliveryExt, Registry: registriesExt.Client,
@@ -143,7 +143,10 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		Mesh: config.Mesh, Version: config.Version, Epoch: config.Epoch, Key: config.DeclarationKey, Registry: registriesExt.Client,
 	})
 	points := appbackup.Points{Config: &c.backups}
-	releasesExt := releases.Extension(deliveryExt, points, config.Soak)
+	composer := desired.Composer{Secrets: secretStore}
+	releasesExt, rolloutsExt := releases.Extensions(releases.Config{
+		Delivery: deliveryExt, Composer: composer, Points: points, Soak: config.Soak,
+	})
 	c.signIn, c.gateway = signin.New(), routing.NewGateway()
 	c.endpoints = endpoints.New(endpoints.Config{Address: config.Address, Broker: config.ownBroker(), Admin: config.Admin, ReaddressBuilder: buildsExt.Readdress})
 	c.streams = streams.New(streams.Config{
@@ -162,7 +165,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	// docs/development/plugins.md.
 	builtIn := []extension.Extension{
 		nodehealth.Extension(), inventoryExt.Extension(), capacityExt.Extension(), tenancy.ExtensionWith(operations.DescribeTenant), approvals.Extension(config.Approvals),
-		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), iam.ExtensionWith(departure.Revoker{}),
+		secretStore.Extension(), buildsExt.Extension(), deliveryExt.Extension(), composer.Extension(), iam.ExtensionWith(departure.Revoker{}),
 		registriesExt.Extension(), statusExt,
 		certificatesExtension(config), c.endpoints.Extension(), inventory.NetworkExtension(), inventoryExt.PortsExtension(),
 		retention.New(retention.Config{Registry: registriesExt.RetentionClient, Interval: config.RetentionInterval, Automatic: config.AutomaticRetention}).Extension(),
@@ -171,7 +174,7 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 		}).Extension(),
 		c.streams.Extension(), jobs.Extension(),
 		routing.Extension(config.Mesh, c.gateway), releasesExt, history.Extension(history.Default), state.Extension(),
-		refplan.Extension(buildsExt, deliveryExt), backupExt.Extension(),
+		refplan.Extension(buildsExt, composer), backupExt.Extension(),
 		appbackup.Extension(c.backups),
 		controlplane.Extension(controlplane.Config{
 			Secrets: secretStore, Installation: backupExt.Installation, ReplaceInstallation: backupExt.ReplaceInstallation, SetEndpoints: c.endpoints.Set,
@@ -184,11 +187,11 @@ func (c *Controller) registerExtensions() (*extension.Host, error) {
 	return extension.New(extension.Config{
 		Store: c.pool, Log: c.log, ID: c.id, Mesh: config.Mesh, Version: config.Version, Roles: config.Roles,
 		Extensions: slices.Concat(builtIn, []extension.Extension{
-			events.New(events.Config{}), drift.New(0), rollout.Extension(), environments.Extension(points), c.monitoring.Extension(),
+			events.New(events.Config{}), drift.New(0), rolloutsExt, environments.Extension(points), c.monitoring.Extension(),
 			sandboxes.Extension(), baremetal.Extension(), config.loadedPlugins().Extension(),
 			removal.Extension(), operations.Extension(points, buildsExt), exposure.Extension(), c.signIn.Extension(),
 			departure.Extension(), grantreview.Extension(), window.Extension(func() []store.Migration { return c.Host.Migrations() }),
-			keychange.Extension(keychange.Config{Delivery: deliveryExt, ReissueBuilder: buildsExt.ReissueBuilder}),
+			keychange.Extension(keychange.Config{Delivery: deliveryExt, Composer: composer, ReissueBuilder: buildsExt.ReissueBuilder}),
 			audit.New(config.DeclarationKey),
 		}),
 		Plugins: backup.RecordingFuncs(config.Plugins),

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -24,8 +25,11 @@ func TestEveryMigrationFileIsRegistered(t *testing.T) {
 	for _, root := range []string{".", "../catalogue", "../internal/work"} {
 		found := 0
 		err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
-			if err != nil || filepath.Base(filepath.Dir(name)) != "migrations" {
+			if err != nil {
 				return err
+			}
+			if entry.IsDir() || !strings.Contains("/"+name, "/migrations/") {
+				return nil
 			}
 			sql, err := os.ReadFile(name)
 			if err != nil {

@@ -16,8 +16,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 	"github.com/mesh-control/mesh/reconcile/internal/workflows/keychange"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -158,38 +159,36 @@ func (k KeyChange) recordControlPlane(ctx context.Context, c *extension.Context,
 	if err != nil {
 		return out, err
 	}
-	versions, err := k.deployedVersions(ctx, tx, last.State)
+	versions, err := k.deployedVersions(ctx, tx, last.Set)
 	if err != nil {
 		return out, err
 	}
-	draft, err := delivery.New(delivery.Config{Secrets: k.Config.newSecretStore()}).ComposeDraft(ctx, c, tx, k.Node.Name, extension.Section{}, versions)
+	composer := desired.Composer{Secrets: k.Config.newSecretStore()}
+	drafts, err := composer.Draft(ctx, c, tx, desired.Request{Node: k.Node.Name, Versions: versions})
 	if err != nil {
 		return out, err
 	}
+	draft := drafts[0]
 	modules := slices.DeleteFunc(append([]string{"postgres", "broker"}, restartedByNewKeys...), func(module string) bool { return !last.Has(module) })
 	out.Blocked = slices.DeleteFunc(draft.Blocked, func(b api.Blocked) bool { return !slices.Contains(modules, b.Module) })
 	if len(out.Blocked) > 0 {
 		return out, nil
 	}
-	next := last.WithRegistry(draft.State).WithModule(draft.State, compose.FoundationModule)
+	next := last.WithAddresses(draft.Set).WithModule(draft.Set, compose.FoundationModule)
 	for _, module := range modules {
 		if draft.Has(module) { // the removal of an unassigned one is left to a push
-			next = next.WithModule(draft.State, module)
+			next = next.WithModule(draft.Set, module)
 		}
 	}
-	next.Retries = nil // an earlier attempt may have been rolled back
-	if next, err = next.Arranged(draft.State); err != nil {
-		return out, err
-	}
-	if out.Declaration, err = delivery.Sign(k.Config.DeclarationKey, last.Epoch, next.Declaration, last.Generation+1); err != nil {
-		return out, err
-	}
-	return out, delivery.RecordWith(ctx, tx, out.Declaration, next.Assignments, adoptedBy)
+	update := delivery.UpdateTo(last, next)
+	update.RetryAll = true // an earlier attempt may have been rolled back
+	out.Declaration, err = k.Config.sendToInstaller(ctx, tx, last.Epoch, update)
+	return out, err
 }
 
 // deployedVersions returns the versions in a node's last push, and changes the setting that restarts the control plane.
-func (k KeyChange) deployedVersions(ctx context.Context, tx pgx.Tx, last splice.State) (map[string]splice.Version, error) {
-	versions, err := delivery.PushedVersions(ctx, tx, last)
+func (k KeyChange) deployedVersions(ctx context.Context, tx pgx.Tx, last parts.Set) (map[string]parts.Version, error) {
+	versions, err := desired.PushedVersions(ctx, tx, last)
 	if err != nil {
 		return nil, err
 	}

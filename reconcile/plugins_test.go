@@ -20,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/access/audit"
 	"github.com/mesh-control/mesh/reconcile/internal/events/events"
 	drift "github.com/mesh-control/mesh/reconcile/internal/observe/drift"
-	"github.com/mesh-control/mesh/reconcile/internal/release/rollout"
+	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -245,8 +245,9 @@ func TestUnregisteredExtensionsAreAbsent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	_, rollouts := releases.Extensions(releases.Config{})
 	for route, e := range map[string]extension.Extension{
-		"webhooks/list": events.New(events.Config{}), "fleet/drift": drift.New(0), "rollouts/list": rollout.Extension(), "audit/verify": audit.New(key),
+		"webhooks/list": events.New(events.Config{}), "fleet/drift": drift.New(0), "rollouts/list": rollouts, "audit/verify": audit.New(key),
 	} {
 		_, err := h.Invoke(t.Context(), extension.Caller{}, route, nil)
 		var refusal *api.Error

@@ -12,7 +12,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -68,10 +67,7 @@ func (a AddressChange) redeclare(ctx context.Context, modules []string, edit fun
 			if err := edit(tx); err != nil {
 				return err
 			}
-			out, err = a.Config.recordChangedModules(ctx, tx, a.Node, modules, func(next *splice.State, wanted splice.State) {
-				*next = next.WithRegistry(wanted)
-				next.Retries = nil // an earlier attempt may have been rolled back
-			})
+			out, err = a.Config.recordChangedModules(ctx, tx, a.Node, modules, true)
 			if err != nil {
 				return err
 			}

@@ -44,10 +44,14 @@ func TestDatabaseOfEachReleaseKeepsItsExportAndSecrets(t *testing.T) {
 		failOn(t, err)
 		m.Recompose(released.Node)
 		mustCall(m, api.DeliveryPlan, api.PlanIn{Nodes: []string{released.Node}}) // waits for the composition
-		composed, blocked, err := delivery.Composed(t.Context(), m.Pool, released.Node)
+		node, err := delivery.ReadPushed(t.Context(), m.Pool, released.Node)
 		failOn(t, err)
-		if len(blocked) > 0 {
-			t.Errorf("blocked modules = %+v, want none", blocked)
+		composed := node.Wanted.Declaration()
+		if got := node.Join().Hash; got != node.Hash {
+			t.Errorf("the parts of the last declaration join to %s, want %s", got, node.Hash)
+		}
+		if len(node.Blocked) > 0 {
+			t.Errorf("blocked modules = %+v, want none", node.Blocked)
 		}
 		deployed, err := schema.ParseDeclaration("declaration.json", data.Read(t, "node/state/declaration.json"))
 		failOn(t, err)

@@ -14,7 +14,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
@@ -36,7 +35,7 @@ func Relocate(ctx context.Context, in RelocateInput) (out AdoptOutput, err error
 				return err
 			}
 			changed := []string{compose.FoundationModule, "broker", "controller", "catalogue"}
-			if out, err = in.Config.recordChangedModules(ctx, tx, in.Node, changed, nil); err != nil {
+			if out, err = in.Config.recordChangedModules(ctx, tx, in.Node, changed, false); err != nil {
 				return err
 			}
 			if err := inventory.InvalidateAll(ctx, c, tx); err != nil {
@@ -82,37 +81,28 @@ func (c Config) configureNode(ctx context.Context, tx pgx.Tx, node string, setti
 	return nil
 }
 
-// recordChangedModules signs and stores a node's last declaration with the changed modules composed again. adjust is optional.
+// recordChangedModules signs and stores a node's last declaration with the changed modules composed again. If the node is readdressed,
+// it also gets the new addresses of the registry and the broker.
 func (c Config) recordChangedModules(
-	ctx context.Context, tx pgx.Tx, node string, changed []string, adjust func(next *splice.State, wanted splice.State),
+	ctx context.Context, tx pgx.Tx, node string, changed []string, readdressed bool,
 ) (out AdoptOutput, err error) {
-	pushed, err := delivery.LastPushed(ctx, tx, node)
+	last, err := c.composeNode(ctx, tx, node)
 	if err != nil {
 		return out, err
 	}
-	if pushed == nil {
+	if last.Generation == 0 {
 		return out, api.NoNode(node)
 	}
-	if _, err := delivery.Compose(ctx, tx, c.newSecretStore(), extension.Section{}, node); err != nil {
-		return out, err
-	}
-	composed, blocked, err := delivery.Composed(ctx, tx, node)
-	if err != nil {
-		return out, err
-	}
-	out.Blocked = slices.DeleteFunc(blocked, func(b api.Blocked) bool { return !slices.Contains(changed, b.Module) })
-	next, wanted := splice.State{Declaration: *pushed}, splice.State{Declaration: composed}
+	out.Blocked = slices.DeleteFunc(last.Blocked, func(b api.Blocked) bool { return !slices.Contains(changed, b.Module) })
+	next := last.Set
 	for _, module := range changed {
-		next = next.WithModule(wanted, module)
+		next = next.WithModule(last.Wanted, module)
 	}
-	if adjust != nil {
-		adjust(&next, wanted)
+	if readdressed {
+		next = next.WithAddresses(last.Wanted)
 	}
-	if next, err = next.Arranged(wanted); err != nil {
-		return out, err
-	}
-	if out.Declaration, err = delivery.Sign(c.DeclarationKey, pushed.Epoch, next.Declaration, pushed.Generation+1); err != nil {
-		return out, err
-	}
-	return out, delivery.Record(ctx, tx, out.Declaration, adoptedBy)
+	update := delivery.UpdateTo(last, next)
+	update.RetryAll = readdressed // an earlier attempt may have been rolled back
+	out.Declaration, err = c.sendToInstaller(ctx, tx, last.Epoch, update)
+	return out, err
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -21,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup"
 	"github.com/mesh-control/mesh/reconcile/internal/data/backup"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -220,55 +219,30 @@ func (c Config) readdressBuilder(ctx context.Context, tx pgx.Tx, node string) er
 // It includes only the foundation servers and the control-plane modules, which every backup contains.
 func (in ResumeInput) recordControlPlaneDeclaration(ctx context.Context, tx pgx.Tx) (AdoptOutput, error) {
 	var out AdoptOutput
-	node := in.Backup.Node
-	if _, err := delivery.Compose(ctx, tx, in.Config.newSecretStore(), extension.Section{}, node); err != nil {
-		return out, err
-	}
-	declaration, blocked, err := delivery.Composed(ctx, tx, node)
+	node, err := in.Config.composeNode(ctx, tx, in.Backup.Node)
 	if err != nil {
 		return out, err
 	}
 	inBackup := func(module string) bool {
 		return module == compose.FoundationModule || slices.ContainsFunc(in.Backup.Held, func(m backupfile.Module) bool { return m.Module == module })
 	}
-	for _, b := range blocked {
+	for _, b := range node.Blocked {
 		if inBackup(b.Module) {
 			out.Blocked = append(out.Blocked, b)
 		}
 	}
 	// The applications' databases are not back yet. A provider would refuse their grants, which fails this declaration, or create
 	// an empty database, which a replica on a surviving node would serve.
-	state := splice.State{Declaration: declaration}
-	state, err = state.WithGrants(splice.State{}, state.Grants(func(g schema.GrantID) bool { return !inBackup(g.Consumer) })).Arranged()
-	if err != nil {
-		return out, err
+	next := node.Wanted.WithGrants(parts.Set{}, node.Wanted.Grants(func(g schema.GrantID) bool { return !inBackup(g.Consumer) }))
+	for _, p := range node.Wanted.Parts() {
+		if p.Kind == parts.Module && !inBackup(p.Name) {
+			next = next.WithModule(parts.Set{}, p.Name).WithRecords(node.Wanted, p.Name)
+		}
 	}
-	if declaration, err = filterModules(state.Declaration, inBackup); err != nil {
-		return out, err
-	}
-	generation, err := store.Value[int64](ctx, tx, "read the node's last pushed generation",
-		`SELECT coalesce(max(generation), 0) + 1 FROM mesh.declarations WHERE node = $1`, node)
-	if err != nil {
-		return out, err
-	}
-	if out.Declaration, err = delivery.Sign(in.Config.DeclarationKey, in.Epoch, declaration, generation); err != nil {
-		return out, err
-	}
-	return out, delivery.Record(ctx, tx, out.Declaration, adoptedBy)
-}
-
-// filterModules returns a copy of declaration that has only the modules for which keep returns true. It
-// recomputes the copy's hash.
-func filterModules(declaration schema.Declaration, keep func(module string) bool) (schema.Declaration, error) {
-	declaration.Modules = maps.Clone(declaration.Modules)
-	maps.DeleteFunc(declaration.Modules, func(module, _ string) bool { return !keep(module) })
-	declaration.Resources = slices.DeleteFunc(slices.Clone(declaration.Resources), func(r schema.Resource) bool {
-		module := schema.ModuleOf(r.ID)
-		return !keep(module)
-	})
-	var err error
-	declaration.Hash, err = schema.HashDeclaration(declaration)
-	return declaration, err
+	update := delivery.UpdateTo(node, next)
+	update.RetryAll = true
+	out.Declaration, err = in.Config.sendToInstaller(ctx, tx, in.Epoch, update)
+	return out, err
 }
 
 // NextEpoch returns the epoch for a restored mesh, which must exceed all earlier epochs. Adding 1 to the

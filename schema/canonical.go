@@ -42,18 +42,22 @@ func Digest(data []byte) string {
 // HashDeclaration returns the digest of the canonical declaration without its epoch, generation, hash, retries, trials
 // and signature, so the same desired state always has the same hash.
 func HashDeclaration(d Declaration) (string, error) {
+	data, err := Canonical(HashedContent(d))
+	if err != nil {
+		return "", err
+	}
+	return Digest(data), nil
+}
+
+// HashedContent returns the value that [HashDeclaration] encodes.
+func HashedContent(d Declaration) any {
 	d.Retries = nil
 	d.Trials = nil
-	content := struct {
+	return struct {
 		Declaration
 		Epoch      *int64  `json:"epoch,omitempty"`
 		Generation *int64  `json:"generation,omitempty"`
 		Hash       *string `json:"hash,omitempty"`
 		Signature  []byte  `json:"signature,omitempty"`
 	}{Declaration: d}
-	data, err := Canonical(content)
-	if err != nil {
-		return "", err
-	}
-	return Digest(data), nil
 }

@@ -43,13 +43,17 @@ func (r Report) moduleStatus(module string) (ModuleStatus, bool) {
 // The host keeps retrying a module that "failed", such as one whose image it could not pull, or whose declaration it
 // could not save.
 func (r Report) ModuleOutcome(module string, generation int64) (outcome, cause string) {
-	return r.ModuleOutcomes(generation)(module)
+	return r.Outcomes()(module, generation)
 }
 
-// ModuleOutcomes returns [Report.ModuleOutcome] as a function of the module. It decodes the report's inventory once.
-func (r Report) ModuleOutcomes(generation int64) func(module string) (outcome, cause string) {
-	statuses, unsaved := r.moduleStatuses(), r.Unsaved()
-	return func(module string) (outcome, cause string) {
+// Outcomes is [Report.ModuleOutcome] for one report.
+type Outcomes func(module string, generation int64) (outcome, cause string)
+
+// Outcomes decodes the report's inventory once, for many modules.
+func (r Report) Outcomes() Outcomes {
+	statuses := r.moduleStatuses()
+	unsaved := r.Unsaved()
+	return func(module string, generation int64) (outcome, cause string) {
 		switch {
 		case r.Seen >= generation || unsaved.Generation < generation:
 			return r.moduleOutcome(statuses, module, generation)

@@ -29,9 +29,8 @@ import (
 
 // program is a mesh-controller, of this checkout or of a release.
 type program struct {
-	name        string
-	path        string // empty for the test binary, which writes profiles
-	soakSeconds *int   // nil for a release that has no soak, and refuses the field
+	name string
+	path string // empty for the test binary, which writes profiles
 }
 
 // controller is a mesh-controller process with its own PostgreSQL server.

@@ -30,7 +30,7 @@ var (
 )
 
 const (
-	baseline  = testenv.Version5
+	baseline  = testenv.Version6
 	smallSize = 100
 	rounds    = 3
 )
@@ -41,9 +41,10 @@ func BenchmarkFleet(b *testing.B) {
 		profile(b)
 		return
 	}
+	released := testenv.ReleasedCheckout(b, baseline, "mesh-controller")
 	c := comparison{
-		release: program{name: baseline, path: filepath.Join(testenv.ReleasedCheckout(b, baseline, "mesh-controller"), "bin", "mesh-controller")},
-		current: program{name: "this checkout", path: testenv.Program(b, "../../cmd/mesh-controller"), soakSeconds: new(0)},
+		release: program{name: baseline, path: filepath.Join(released, "bin", "mesh-controller")},
+		current: program{name: "this checkout", path: testenv.Program(b, "../../cmd/mesh-controller")},
 		hosts:   newHosts(b),
 	}
 	// Hosts are only ever added, so the small meshes come first.
@@ -69,12 +70,12 @@ func (c comparison) compareScans(b *testing.B) {
 	}
 	before, _ := measure(c.release)
 	after, unchecked := measure(c.current)
-	requireAtMost(b, "cpu-of-"+baseline, after.cpu()/before.cpu(), 0.1)
+	requireAtMost(b, "cpu-of-"+baseline, after.cpu()/before.cpu(), 1)
 	requireAtMost(b, "releases-not-checked", float64(unchecked), 0)
 	reportCounts(b, "", before, after)
 }
 
-// compareLarge spares the baseline the scans for written files, because it cannot finish those.
+// compareLarge leaves out the scans for written files, which compareScans measures.
 func (c comparison) compareLarge(b *testing.B) {
 	c.hosts.scans.Store(false)
 	small := c.measureSmall(b)
@@ -89,9 +90,9 @@ func (c comparison) compareLarge(b *testing.B) {
 	}
 	oneBefore, allBefore, peakBefore := measure(c.release)
 	one, all, peak := measure(c.current)
-	requireAtMost(b, "one-module-time-of-"+baseline, one.seconds/oneBefore.seconds, 0.5)
-	requireAtMost(b, "all-modules-time-of-"+baseline, all.seconds/allBefore.seconds, 0.35)
-	requireAtMost(b, "memory-of-"+baseline, peak/peakBefore, 0.6)
+	requireAtMost(b, "one-module-time-of-"+baseline, one.seconds/oneBefore.seconds, 1)
+	requireAtMost(b, "all-modules-time-of-"+baseline, all.seconds/allBefore.seconds, 0.5)
+	requireAtMost(b, "memory-of-"+baseline, peak/peakBefore, 1)
 	requireAtMost(b, "one-module-bytes-of-100-nodes", one.bytes/small.bytes, 1.5)
 	reportCounts(b, "one-module-", oneBefore, one)
 	reportCounts(b, "all-modules-", allBefore, all)

@@ -34,7 +34,7 @@ func (c comparison) compareIdle(b *testing.B) {
 	}
 	queriesBefore, immediateBefore, scheduledBefore := measure(c.release)
 	queries, immediate, scheduled := measure(c.current)
-	requireAtMost(b, "queries-of-"+baseline, queries/queriesBefore, 0.2)
+	requireAtMost(b, "queries-of-"+baseline, queries/queriesBefore, 1.1)
 	requireAtMost(b, "new-work-delay-of-"+baseline, immediate/immediateBefore, reactionMargin)
 	requireAtMost(b, "scheduled-work-delay-of-"+baseline, scheduled/scheduledBefore, reactionMargin)
 }

@@ -203,7 +203,7 @@ func (f *fleet) push(behind, changesPerNode int) time.Duration {
 		}
 		plans[plan.Node] = plan.Hash
 	}
-	for _, push := range call(f.controller, api.DeliveryPush, api.PushIn{Plans: plans, SoakSeconds: f.program.soakSeconds}).Nodes {
+	for _, push := range call(f.controller, api.DeliveryPush, api.PushIn{Plans: plans, SoakSeconds: new(0)}).Nodes {
 		generations[push.Node] = push.Generation
 	}
 	var watched api.DeliveryWatchOut

@@ -24,7 +24,7 @@ func profile(b *testing.B) {
 	must(b, os.MkdirAll(*profileDir, 0o755))
 	hosts := newHosts(b)
 	hosts.scans.Store(true)
-	f := startFleet(b, program{name: "this checkout", soakSeconds: new(0)}, hosts, *fleetSize)
+	f := startFleet(b, program{name: "this checkout"}, hosts, *fleetSize)
 	defer f.stop()
 	pushOneModule(f)
 	all := f.pushBuilds(f.modules)

@@ -51,7 +51,7 @@ func TestRemoveForgetsAModuleWithoutData(t *testing.T) {
 	m.change("deploy shop --no-build", "n2=old")
 	m.change("rm shop --no-backup", "").wantStdout("removed shop")
 	// These are logs, have the history of a node, or are left to retention.
-	kept := []string{"audit_records", "commands", "manifest_documents", "operations", "outbox", "declarations", "pushes", "work"}
+	kept := []string{"audit_records", "commands", "manifest_documents", "operations", "outbox", "declarations", "parts", "pushes", "work"}
 	for table, rows := range m.dumpTables() {
 		if strings.Contains(rows, "shop") && !slices.Contains(kept, table) {
 			t.Errorf("the table %s still has the module: %.600s", table, rows[max(0, strings.Index(rows, "shop")-100):])

@@ -118,5 +118,14 @@ func signingPayload(declaration schema.Declaration) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode declaration for node %s: %w", declaration.Node, err)
 	}
-	return bytes.Join([][]byte{[]byte("mesh-declaration/1"), body}, []byte{0}), nil
+	return withSigningPrefix(body), nil
+}
+
+func withSigningPrefix(body []byte) []byte {
+	return bytes.Join([][]byte{[]byte("mesh-declaration/1"), body}, []byte{0})
+}
+
+// SignCanonicalDeclaration returns the signature of a declaration, given its canonical JSON without a signature.
+func SignCanonicalDeclaration(key ed25519.PrivateKey, body []byte) []byte {
+	return ed25519.Sign(key, withSigningPrefix(body))
 }

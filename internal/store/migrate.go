@@ -26,7 +26,12 @@ type Migration struct {
 // Embedded loads each migrations/<nnnn>_<slug>.sql as a migration named <owner>/<nnnn>_<slug>. The file
 // system must be an embed.FS, because read errors are ignored.
 func Embedded(files fs.ReadFileFS, owner string) []Migration {
-	names, _ := fs.Glob(files, "migrations/*.sql")
+	return EmbeddedIn(files, "migrations", owner)
+}
+
+// EmbeddedIn is like [Embedded] for another directory, in a package that has the migrations of several owners.
+func EmbeddedIn(files fs.ReadFileFS, dir, owner string) []Migration {
+	names, _ := fs.Glob(files, dir+"/*.sql")
 	out := make([]Migration, 0, len(names))
 	for _, name := range names {
 		text, _ := files.ReadFile(name)

@@ -77,6 +77,8 @@ type NodePlan struct {
 	Behind    bool      `json:"behind"` // true if the node needs a push: its declaration has changed or has not been applied
 	Blocked   []Blocked `json:"blocked,omitempty"`
 	Suspended string    `json:"suspended,omitempty"` // who suspended pushes to the node, when and why
+	// Rollout is the ID of an unfinished rollout that the node has yet to apply. Other pushes leave the node out.
+	Rollout string `json:"rollout,omitempty"`
 	// Pins holds the pinned modules, keyed by module name.
 	Pins     map[string]Pin `json:"pins,omitempty"`
 	Warnings []PlanWarning  `json:"warnings,omitempty"`

@@ -28,24 +28,6 @@ var (
 // is the release's ID in decimal.
 const WorkflowRelease = "release"
 
-// WorkflowPush is the kind of workflow that pushes in waves. Its input is a [PushWorkflow] or a [PausePush], and its ID is the
-// push's ID in decimal.
-const WorkflowPush = "push"
-
-// PushWorkflow starts a push from inside the controller.
-type PushWorkflow struct {
-	// Waves holds the plan hashes of each wave's nodes.
-	Waves []map[string]string
-	// WaveSoak is how long the modules that a wave has changed must stay ready before the push continues.
-	WaveSoak time.Duration
-	// By names the operator, who must still have access when a wave starts.
-	By                     string
-	Retry, Whole, NoBackup bool // see [PushIn]
-}
-
-// PausePush ends a push after its current wave.
-type PausePush struct{ ID int64 }
-
 // MaxSoak limits [ReleaseIn.SoakSeconds].
 const MaxSoak = 24 * time.Hour
 
@@ -190,7 +172,7 @@ type ReleaseStep struct {
 	// Requests counts those of the replica's soak, and those of the previous version since a release job started. It is set only if the
 	// host has compared the two versions.
 	Requests *RequestCounts `json:"requests,omitempty"`
-	// Applied is when the nodes of this node's wave had all applied a push. Only a [PushWorkflow] waits for that in its last wave.
+	// Applied is when the nodes of this node's wave had all applied a push. Only the push of a rollout waits for that in its last wave.
 	Applied time.Time `json:"applied,omitzero"`
 }
 

@@ -54,6 +54,8 @@ func Conflicts(resources []schema.Resource, module string) []api.Blocked {
 
 // WithAssignments returns a copy of m with other assignments.
 func (m Mesh) WithAssignments(assignments []Assignment) Mesh {
-	m.Assignments, m.index = assignments, nil
-	return m.Indexed()
+	indexed := m.Indexed().index
+	m.Assignments = assignments
+	m.index = indexed.withAssignments(m)
+	return m
 }

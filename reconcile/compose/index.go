@@ -26,10 +26,8 @@ func (m Mesh) Indexed() Mesh {
 	if m.index != nil {
 		return m
 	}
-	x := &meshIndex{
-		nodes: map[string]Node{}, assigned: map[string][]Assignment{},
-		providers: map[string][]Binding{}, possibleProviders: map[string][]string{},
-		moduleNodes: map[string][]string{}, privateAddresses: map[string]string{}, addressOwners: indexAddresses(m.Nodes),
+	x := meshIndex{
+		nodes: make(map[string]Node, len(m.Nodes)), possibleProviders: map[string][]string{}, addressOwners: indexAddresses(m.Nodes),
 	}
 	for _, node := range m.Nodes {
 		x.nodes[node.Name] = node
@@ -39,6 +37,16 @@ func (m Mesh) Indexed() Mesh {
 			x.possibleProviders[provision.Name] = append(x.possibleProviders[provision.Name], module)
 		}
 	}
+	m.index = x.withAssignments(m)
+	return m
+}
+
+// withAssignments returns a copy of x whose other tables are built from the assignments of m.
+func (x meshIndex) withAssignments(m Mesh) *meshIndex {
+	x.assigned = map[string][]Assignment{}
+	x.providers = map[string][]Binding{}
+	x.moduleNodes = map[string][]string{}
+	x.privateAddresses = map[string]string{}
 	for _, assignment := range m.Assignments {
 		x.assigned[assignment.Node] = append(x.assigned[assignment.Node], assignment)
 		x.moduleNodes[assignment.Module] = append(x.moduleNodes[assignment.Module], assignment.Node)
@@ -55,8 +63,7 @@ func (m Mesh) Indexed() Mesh {
 	for _, list := range x.providers {
 		slices.SortFunc(list, func(a, b Binding) int { return strings.Compare(a.providerName(), b.providerName()) })
 	}
-	m.index = x
-	return m
+	return &x
 }
 
 func (x *meshIndex) newBinding(module, node string, provision schema.Provision) Binding {

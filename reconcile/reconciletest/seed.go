@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -55,7 +55,8 @@ type seededModule struct {
 	bindings map[string]string
 }
 
-func newSeed(t testing.TB, nodes, modules int) *seed {
+// newSeed gives the module [SeededRolledBack] its own number of replicas.
+func newSeed(t testing.TB, nodes, modules, replicas int) *seed {
 	s := &seed{t: t, now: time.Now().UTC(), rows: map[string][]row{}, onNode: make([][]*seededModule, nodes)}
 	_, key, err := pki.NewSealingKey()
 	if err != nil {
@@ -76,7 +77,11 @@ func newSeed(t testing.TB, nodes, modules int) *seed {
 			provider := i - module.state + SeededLive
 			module.bindings[requirement.Name] = SeededModule(provider) + "@" + SeededNode(provider%nodes)
 		}
-		s.assign(module, i, seededReplicas)
+		if i == SeededRolledBack {
+			s.assign(module, i, replicas)
+		} else {
+			s.assign(module, i, seededReplicas)
+		}
 	}
 	for i, modules := range s.onNode {
 		s.addNodeState(SeededNode(i), modules)
@@ -195,7 +200,7 @@ func (s *seed) assign(module *seededModule, firstNode, replicas int) {
 			s.add("mesh.routes", row{"node": node, "module": module.name, "host": route.Host, "path": "/", "route": route})
 		}
 		if module.state == SeededRolledBack {
-			version := splice.Version{Manifest: module.built[seededVersions-1].Digest}.Digest()
+			version := parts.Version{Manifest: module.built[seededVersions-1].Digest}.Digest()
 			s.add("mesh.rejected_versions", row{"module": module.name, "node": node, "version": version, "content": "", "cause": seededCause})
 		}
 	}
@@ -263,10 +268,6 @@ func (s *seed) addNodeState(node string, modules []*seededModule) {
 			"pushed_by": "anna", "pushed_at": at, "published_at": at, "acknowledged_at": at, "outcome": "applied", "release": 1,
 		})
 	}
-	for _, a := range assignments {
-		version := splice.State{Declaration: pushed, Assignments: assignments}.Version(a.Module)
-		s.add("mesh.replicas", row{"node": node, "module": a.Module, "version": version, "content": "", "generation": pushed.Generation})
-	}
 	wanted := s.declare(node, modules, func(*seededModule) int { return seededVersions - 1 })
 	s.add("mesh.node_state", row{
 		"node": node, "hash": wanted.Hash, "document": wanted, "assignments": assignments,
@@ -324,7 +325,8 @@ func (s *seed) load(m *Mesh) {
 			s.t.Fatalf("seed %s: %v", table, err)
 		}
 	}
-	if _, err := m.Pool.Exec(s.t.Context(), `ANALYZE `+strings.Join(s.tables, ", ")); err != nil {
+	m.SplitDocuments()
+	if _, err := m.Pool.Exec(s.t.Context(), `ANALYZE mesh.parts, mesh.node_parts, `+strings.Join(s.tables, ", ")); err != nil {
 		s.t.Fatal(err)
 	}
 }

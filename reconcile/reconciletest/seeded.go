@@ -8,12 +8,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mesh-control/mesh/internal/bus"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/reconcile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
 // Seeded starts a controller whose database describes a running mesh of the given size, for tests and benchmarks
@@ -22,6 +25,12 @@ import (
 // The modules are named by [SeededModule]. Each has three replicas on consecutive nodes, a route, a setting, three
 // builds and three releases. See [SeededLive] for their states. One more module, the ingress, runs on every node.
 func Seeded(t testing.TB, nodes, modules int, options ...func(*reconcile.Config)) *Mesh {
+	t.Helper()
+	return SeededWithReplicas(t, nodes, modules, seededReplicas, options...)
+}
+
+// SeededWithReplicas is like [Seeded], but the module [SeededRolledBack] has the given number of replicas.
+func SeededWithReplicas(t testing.TB, nodes, modules, replicas int, options ...func(*reconcile.Config)) *Mesh {
 	t.Helper()
 	admin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/api/connections" {
@@ -43,7 +52,7 @@ func Seeded(t testing.TB, nodes, modules int, options ...func(*reconcile.Config)
 	m.startController()
 	t.Cleanup(m.Stop)
 	m.Uses(placeholderRegistry)
-	newSeed(t, nodes, modules).load(m)
+	newSeed(t, nodes, modules, replicas).load(m)
 	m.DropQueuedWork()
 	m.repeatReports()
 	testenv.AwaitReadableEvents(t, m.Pool)
@@ -73,6 +82,12 @@ func (m *Mesh) DropQueuedWork() {
 	if _, err := m.Pool.Exec(m.T.Context(), `DELETE FROM mesh.work`); err != nil {
 		m.T.Fatal(err)
 	}
+}
+
+// SplitDocuments derives the nodes' parts from their stored declarations. Call it after giving one of a [Seeded] mesh another hash.
+func (m *Mesh) SplitDocuments() {
+	m.T.Helper()
+	m.Transact(func(tx pgx.Tx) error { return delivery.CatchUp(m.T.Context(), tx) })
 }
 
 // repeatReports renews every node's report at the interval of real hosts, until the test ends.

@@ -244,7 +244,7 @@ var contract = []string{module + "reconcile/extension", module + "reconcile/api"
 func TestExtensionsImportOnlyTheContract(t *testing.T) {
 	all := listPackages(t)
 	for _, name := range []string{
-		"model/nodehealth", "access/tenancy", "access/approvals", "access/iam", "events/events", "observe/drift", "release/rollout",
+		"model/nodehealth", "access/tenancy", "access/approvals", "access/iam", "events/events", "observe/drift",
 		"access/audit", "access/auditsinks",
 	} {
 		p, ok := all["reconcile/internal/"+name]

@@ -64,7 +64,8 @@ var omittedTables = map[string]string{
 	"sources, and what was built from them": `catalogue.sources catalogue.mesh_files catalogue.commits catalogue.snapshots
 		catalogue.snapshot_parts catalogue.snapshot_versions catalogue.generated_files catalogue.release_tags manifests
 		manifest_documents upstreams toolchain_images broken_modules`,
-	"derived from the rest": `atoms allocations bookings module_tenants node_state declarations replicas authz_projection
+	"derived from the rest": `atoms allocations bookings module_tenants node_state declarations replicas parts node_parts
+		authz_projection
 		group_members routes retained_routes route_handovers last_protections protected_routes admissions unneeded job_schedules`,
 	"observations": `catalogue.instances catalogue.hooks node_capacity node_image_cache capacity_usage
 		usage_published gpu_faults webhook_problems failing_checks fleet_drift started_controllers

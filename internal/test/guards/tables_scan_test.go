@@ -21,7 +21,8 @@ type sqlText struct{ file, text string }
 
 // packageDir returns the directory of the Go package that the SQL text belongs to.
 func (s sqlText) packageDir() string {
-	return strings.TrimSuffix(strings.TrimSuffix(path.Dir(s.file), "/migrations"), "/sql")
+	dir, _, _ := strings.Cut(path.Dir(s.file), "/migrations")
+	return strings.TrimSuffix(dir, "/sql")
 }
 
 // qualifyWithSchema adds the package's database schema to a name that has none.

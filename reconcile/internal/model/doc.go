@@ -4,5 +4,6 @@
 //   - secrets seals secrets to nodes, and capacity places modules and books their resources.
 //   - moduledata records where data is, and moduleversion what ran on it. optionalproviders names the shipped databases.
 //   - protection and routeconditions decide and store who may visit a route. hostnames passes a name to another module.
-//   - isolation limits an environment's modules, queue orders a module's changes, and splice copies one between declarations.
+//   - isolation limits an environment's modules, and queue orders a module's changes.
+//   - parts splits a declaration into what can be sent by itself, and says what runs. volumes finds the data that a change leaves.
 package model

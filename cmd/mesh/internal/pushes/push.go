@@ -52,7 +52,7 @@ func ConfirmAndPush(ctx context.Context, a *cli.App, client *apiclient.Client, p
 	if waves.Expect != "" && allBehind { // the reviewed plan shows that these are skipped
 		plan.Nodes = slices.DeleteFunc(plan.Nodes, func(node api.NodePlan) bool { return node.Suspended != "" })
 	}
-	if plan, err = ExcludeUnpushableNodes(a, plan, pendingRolloutsByNode(ctx, client), allBehind && waves.Expect == ""); err != nil {
+	if plan, err = ExcludeUnpushableNodes(a, plan, allBehind && waves.Expect == ""); err != nil {
 		return err
 	}
 	if len(plan.Nodes) == 0 {
@@ -126,13 +126,13 @@ func push(ctx context.Context, a *cli.App, client *apiclient.Client, in api.Push
 	return out, err
 }
 
-// ExcludeUnpushableNodes checks the plan for nodes that are suspended or part of an unfinished rollout. If
+// ExcludeUnpushableNodes reports the nodes that the controller would refuse: those that are suspended or in a rollout. If
 // the user selected the nodes by name, such a node is an error. If the user passed --behind (all out-of-date
 // nodes), the node is dropped with a warning.
-func ExcludeUnpushableNodes(a *cli.App, plan api.PlanOut, rollouts map[string]string, behind bool) (api.PlanOut, error) {
+func ExcludeUnpushableNodes(a *cli.App, plan api.PlanOut, behind bool) (api.PlanOut, error) {
 	rest := api.PlanOut{Modules: plan.Modules}
 	for _, node := range plan.Nodes {
-		rollout := rollouts[node.Node]
+		rollout := node.Rollout
 		switch {
 		case rollout != "" && behind:
 			fmt.Fprintf(a.Stderr, "%s is skipped: it is part of unfinished rollout %s\n", node.Node, rollout)

@@ -21,24 +21,6 @@ func FormatRolloutProgress(r api.Rollout) string {
 	return fmt.Sprintf("%d of %d", applied, len(r.Nodes))
 }
 
-// pendingRolloutsByNode finds the nodes that are still waiting to be updated by a running or paused rollout.
-// It maps each node's name to the rollout's ID.
-func pendingRolloutsByNode(ctx context.Context, client *apiclient.Client) map[string]string {
-	nodes := map[string]string{}
-	all, err := api.RolloutList.Do(ctx, client, api.None{})
-	if err != nil {
-		return nodes // ignore the error: an operator without permission to list rollouts must still be able to push
-	}
-	for _, r := range all.Rollouts {
-		for _, node := range r.Nodes {
-			if node.State != api.NodeApplied && (r.State == api.RolloutRunning || r.State == api.RolloutPaused) {
-				nodes[node.Node] = r.ID
-			}
-		}
-	}
-	return nodes
-}
-
 // PrintRollout prints the state of a rollout and of its nodes.
 func PrintRollout(a *cli.App, r api.Rollout) {
 	waves := 0

@@ -159,12 +159,18 @@ func (l *retentionFixture) recordPushedDeclaration(node string, r schema.Result)
 	if err := l.pool.QueryRow(l.t.Context(), `SELECT pushed + 1 FROM mesh.node_state WHERE node = $1`, node).Scan(&generation); err != nil {
 		l.t.Fatal(err)
 	}
-	l.transact(func(tx pgx.Tx) error {
-		return delivery.Record(l.t.Context(), tx, schema.Declaration{
-			Schema: 1, Node: node, Epoch: 1, Generation: generation, Hash: r.Digest,
-			Modules: map[string]string{r.Module: r.Digest}, Resources: r.Manifest.Resources,
-		}, "anna")
+	body, err := schema.Encode(schema.Declaration{
+		Schema: 1, Node: node, Epoch: 1, Generation: generation, Hash: r.Digest,
+		Modules: map[string]string{r.Module: r.Digest}, Resources: r.Manifest.Resources,
 	})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	l.execSQL(`
+WITH latest AS (UPDATE mesh.node_state SET pushed = $2, pushed_hash = $3 WHERE node = $1)
+INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by) VALUES ($1, 1, $2, $3, $4, 'anna')`,
+		node, generation, r.Digest, body)
+	l.transact(func(tx pgx.Tx) error { return delivery.CatchUp(l.t.Context(), tx) })
 	return generation
 }
 

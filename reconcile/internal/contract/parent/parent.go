@@ -56,10 +56,6 @@ type Release struct {
 	OnStart func(tx pgx.Tx, id int64) error
 	// KeepsProtection is set for a change whose plan nobody reviews. Its routes keep their deployed passwords and conditions.
 	KeepsProtection bool
-	// RefusesPlaintext is set for the draft of a deploy or an added replica. Other drafts have versions that have run on the node.
-	RefusesPlaintext bool
-	// Reverts is set for the draft of a rollback, stop or start, which an outdated host gets too.
-	Reverts bool
 }
 
 // Config lets a change set variables that have no effect on the module's builds so far. It is for variables that belong to a commit
@@ -76,6 +72,8 @@ type Selection struct {
 	Providers map[string]bool
 	// Sections also sends what belongs to no module.
 	Sections bool
+	// Unreviewed is set if nobody has seen the plan. The push then sends what is pending now, whatever the plans' hashes are.
+	Unreviewed bool
 	// OnPush runs in the transaction of a push, with the assignments locked. Its error refuses the push.
 	OnPush func(pgx.Tx, []api.NodePush) error
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -79,7 +79,8 @@ func TestRestoredMeshLearnsOfAMoveFromTheDatabasesNode(t *testing.T) {
 	restoreMesh := m.backUpMesh()
 	m.wantEnd(do(m, api.BackupMove, moveDatabase), api.RunSucceeded)
 	restoreMesh()
-	m.hosts["n1"].declared, m.hosts["n1"].running = schema.Declaration{}, splice.Empty("n1") // a new machine
+	m.hosts["n1"].declared = schema.Declaration{} // a new machine
+	m.hosts["n1"].running = parts.Set{Node: "n1"}
 	m.setFault("n1", frozen)
 	m.tick()
 	m.wantPushRefused("mesh backup adopt shop", "n1")

@@ -14,6 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
@@ -82,7 +83,7 @@ func followClusterVacancies(ctx context.Context, c *extension.Context, tx pgx.Tx
 	for _, v := range vacancies {
 		known := v.Confirmed
 		if !known {
-			known, err = majorityHas(ctx, tx, func(last delivery.Pushed) (aware bool, err error) {
+			known, err = majorityHas(ctx, tx, func(last parts.Node) (aware bool, err error) {
 				firstPush, unaware, err := readPushesSince(ctx, tx, v, last.Report)
 				return firstPush != nil && !unaware, err
 			})
@@ -98,7 +99,7 @@ func followClusterVacancies(ctx context.Context, c *extension.Context, tx pgx.Tx
 }
 
 // majorityHas reports whether a majority of the members meet a condition. It is false without members.
-func majorityHas(ctx context.Context, q extension.Queryer, meets func(delivery.Pushed) (bool, error)) (bool, error) {
+func majorityHas(ctx context.Context, q extension.Queryer, meets func(parts.Node) (bool, error)) (bool, error) {
 	cluster, err := inventory.ReadCluster(ctx, q)
 	if err != nil {
 		return false, err
@@ -122,7 +123,7 @@ func majorityHas(ctx context.Context, q extension.Queryer, meets func(delivery.P
 
 // checkClusterAdoptable is checkAdoptable for a newer copy in the cluster.
 func checkClusterAdoptable(ctx context.Context, p *planner, module string, older bool) error {
-	reported, err := majorityHas(ctx, p.q, func(last delivery.Pushed) (bool, error) { return !inventory.PredatesRestore(last.Report), nil })
+	reported, err := majorityHas(ctx, p.q, func(last parts.Node) (bool, error) { return !inventory.PredatesRestore(last.Report), nil })
 	refusal := &api.Error{Code: api.CodeBlocked, Message: fmt.Sprintf("the newer data of %s is in %s", module, dbcluster.Module)}
 	switch {
 	case err != nil || reported || (older && len(p.Cluster) == 0):

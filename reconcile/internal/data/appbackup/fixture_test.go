@@ -33,6 +33,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/release/removal"
@@ -168,8 +169,9 @@ func (m *mesh) extensions() []extension.Extension {
 	capacityExt, err := capacity.New(capacity.Config{})
 	m.check(err)
 	secretStore := secrets.New(secrets.Config{Mesh: "lab", Key: make([]byte, 32)})
-	deliveryExt := delivery.New(delivery.Config{Secrets: secretStore, Key: ed25519.NewKeyFromSeed(make([]byte, 32)), Epoch: m.epoch})
-	releasesExt := releases.Extension(deliveryExt, Points{&m.config}, 0)
+	deliveryExt := delivery.New(delivery.Config{Key: ed25519.NewKeyFromSeed(make([]byte, 32)), Epoch: m.epoch})
+	composer := desired.Composer{Secrets: secretStore}
+	releasesExt, rolloutsExt := releases.Extensions(releases.Config{Delivery: deliveryExt, Composer: composer, Points: Points{&m.config}})
 	advanceRelease := releasesExt.Reconcilers[0].Run
 	releasesExt.Reconcilers[0].Run = func(ctx context.Context, run *extension.Run, key string) (string, error) {
 		m.compose() // the release would wait for a worker to do so
@@ -187,7 +189,8 @@ func (m *mesh) extensions() []extension.Extension {
 			Catalog: extension.Catalog{Actions: []string{api.BackupShow.Action, api.BackupWrite.Action}, ResourceTypes: []string{"module"}},
 		},
 		withoutBroker(deliveryExt.Extension()), {Name: "quorum"}, withoutBroker(dispatch.New(dispatch.Config{}).Extension()), jobs.Extension(),
-		routing.Extension("lab", routing.NewGateway()), releasesExt, removal.Extension(), m.operationsExtension(),
+		composer.Extension(), routing.Extension("lab", routing.NewGateway()), releasesExt, rolloutsExt,
+		removal.Extension(), m.operationsExtension(),
 		{Name: "backup", Migrations: backup.Migrations()},
 		{Name: "streams", Catalog: extension.Catalog{Actions: []string{api.TunnelImport.Action}}},
 	}

@@ -24,7 +24,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/protocol/datagate"
 	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
@@ -56,7 +56,7 @@ type host struct {
 	hasSQLite   bool   // its volumes have a database
 
 	declared schema.Declaration
-	running  splice.State
+	running  parts.Set
 	statuses map[string]schema.ModuleStatus
 	rejected map[string]string // by module: the content and retry that the host has rolled back
 	complete int64             // the last generation that it applied without a failure
@@ -92,7 +92,7 @@ func (m *mesh) addHost(name string) {
 	private, public, err := pki.NewSealingKey()
 	m.check(err)
 	h := &host{
-		mesh: m, name: name, sealingKey: private, opened: map[string][]byte{}, running: splice.Empty(name),
+		mesh: m, name: name, sealingKey: private, opened: map[string][]byte{}, running: parts.Set{Node: name},
 		rejected: map[string]string{}, data: map[string][]int{}, jobs: map[string]command.StartJobIn{}, saves: map[savedPart]int{},
 		points: map[string]string{},
 	}
@@ -168,7 +168,7 @@ SELECT to_jsonb(ARRAY(SELECT DISTINCT ON (node) body FROM mesh.declarations
 			h.apply(d)
 		} else if h.fault == diskFull && h.unsaved.Generation != d.Generation {
 			h.unsaved, h.changed = schema.UnsavedDeclaration{
-				Generation: d.Generation, Modules: splice.Changed(h.running, splice.State{Declaration: d}),
+				Generation: d.Generation, Modules: parts.Changed(h.running, h.split(d)),
 				Cause: "no space left on device", Fault: schema.Fault{Reason: schema.FaultDiskFull},
 			}, true
 		}
@@ -202,12 +202,19 @@ func container(resources []schema.Resource) *schema.Resource {
 
 func (h *host) runs(module string) bool { return container(h.running.ResourcesOf(module)) != nil }
 
+func (h *host) split(d schema.Declaration) parts.Set {
+	s, err := parts.Split(d, nil)
+	h.check(err)
+	return s
+}
+
 // apply updates each module by itself, and rolls back one that is unhealthy.
 func (h *host) apply(d schema.Declaration) {
-	next, failed := splice.State{Declaration: d}, false
+	next := h.split(d)
+	failed := false
 	h.unsaved, h.gate.ServedUntil = schema.UnsavedDeclaration{}, h.served
 	h.declared, h.changed, h.statuses = d, true, map[string]schema.ModuleStatus{}
-	for _, module := range slices.Sorted(maps.Keys(h.running.Modules)) {
+	for _, module := range h.running.Modules() {
 		if h.runs(module) && container(next.ResourcesOf(module)) == nil {
 			h.succeeds("stop " + module)
 		}
@@ -217,7 +224,7 @@ func (h *host) apply(d schema.Declaration) {
 			h.statuses[module], failed = schema.ModuleStatus{Outcome: api.NodeRolledBack, Cause: "it is broken"}, true
 			next = next.WithModule(h.running, module)
 		}
-		h.applied[next.Modules[module]] = true
+		h.applied[next.Manifest(module)] = true
 	}
 	if h.running = next; !failed {
 		h.complete = d.Generation
@@ -232,10 +239,11 @@ func (h *host) apply(d schema.Declaration) {
 }
 
 // becomesHealthy starts a module's container if it has changed. It can write before its health check fails.
-func (h *host) becomesHealthy(module string, next splice.State) bool {
-	resources, attempt := next.ResourcesOf(module), next.Content(module)+strconv.FormatInt(next.Retries[module], 10)
+func (h *host) becomesHealthy(module string, next parts.Set) bool {
+	resources := next.ResourcesOf(module)
+	attempt := next.Content(module) + strconv.FormatInt(h.declared.Retries[module], 10)
 	server := container(resources)
-	if server == nil || splice.SameModule(h.running, next, module) {
+	if server == nil || parts.SameModule(h.running, next, module) {
 		return true
 	}
 	if h.rejected[module] == attempt {
@@ -268,7 +276,7 @@ func (h *host) open(sealed schema.Sealed, into any) {
 
 // grantsOf returns the grants of the host's member of the cluster, or else those of its other providers.
 func (h *host) grantsOf(cluster bool) (grants []schema.Grant) {
-	for _, r := range h.running.Resources {
+	for _, r := range h.running.Declaration().Resources {
 		if id, isGrant := schema.ParseGrantID(r.ID); isGrant && (id.Provider == dbcluster.Module) == cluster {
 			grants = append(grants, schema.Grant{})
 			h.open(*r.Sealed, &grants[len(grants)-1])
@@ -288,7 +296,7 @@ func (h *host) serve() {
 			h.reportJob(id, state)
 		}
 	}
-	for _, module := range slices.Sorted(maps.Keys(h.running.Modules)) {
+	for _, module := range h.running.Modules() {
 		if h.serving && h.runs(module) {
 			h.write(h.running.ResourcesOf(module))
 		}
@@ -357,7 +365,7 @@ func (h *host) report() {
 	if r.Outcome = api.NodeApplied; r.Applied != r.Seen {
 		r.Outcome = api.NodeRolledBack
 	}
-	for _, resource := range h.running.Resources {
+	for _, resource := range h.running.Declaration().Resources {
 		status := schema.ResourceStatus{ID: resource.ID, Type: resource.Type, Phase: "applied"}
 		if resource.ID == h.unhealthy {
 			status.Phase = "failing"
@@ -374,7 +382,7 @@ func (h *host) report() {
 		}
 	}
 	for key, value := range map[string]any{
-		schema.InventoryModules: h.statuses, schema.InventoryReleases: h.running.Modules, schema.InventoryVolumes: volumes,
+		schema.InventoryModules: h.statuses, schema.InventoryReleases: h.running.Manifests(), schema.InventoryVolumes: volumes,
 		datageneration.InventoryKey: datageneration.Declared(h.declared.Host.Config), datagate.InventoryKey: h.gate, schema.InventoryUnsaved: h.unsaved,
 	} {
 		var err error

@@ -28,10 +28,11 @@ const (
 
 // PlanDeploy implements [restorepoint.Service].
 func (Points) PlanDeploy(ctx context.Context, q extension.Queryer, in restorepoint.Deploy) (planned []restorepoint.Planned, err error) {
-	p, err := newPlanner(ctx, q, settings{})
+	taken, err := survey.TakeOf(ctx, q, in.Module)
 	if err != nil {
 		return nil, err
 	}
+	p := &planner{Survey: *taken, q: q}
 	if p.Mesh.Environments[in.Module].Preview || ownmodules.Has(in.Module) {
 		return nil, nil
 	}

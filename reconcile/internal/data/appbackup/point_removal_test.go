@@ -16,7 +16,7 @@ func TestRemovalOfAModuleWithoutDataIsUndone(t *testing.T) {
 		m.Secrets = nil
 	}))
 	m.assignAndDeploy(api.AssignIn{Module: "shop"}, "n1", "n3")
-	version := m.hosts["n1"].running.Modules["shop"]
+	version := m.hosts["n1"].running.Manifest("shop")
 
 	op := m.finishOperation(do(m, api.OperationRemove, api.RemoveIn{Module: "shop"}), api.OperationSucceeded)
 	m.wantRunningOn("shop")
@@ -26,7 +26,7 @@ func TestRemovalOfAModuleWithoutDataIsUndone(t *testing.T) {
 	}
 	m.wantEnd(do(m, api.BackupRestore, restoreOf(point.ID)), api.RunSucceeded)
 	m.wantRunningOn("shop", "n1", "n3")
-	if got := m.hosts["n1"].running.Modules["shop"]; got != version {
+	if got := m.hosts["n1"].running.Manifest("shop"); got != version {
 		t.Errorf("version = %s, want %s", got, version)
 	}
 	wantError(m, api.BackupRestore, restoreOf(point.ID), "has been deployed again")

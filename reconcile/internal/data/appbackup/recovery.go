@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/recovery"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 )
 
 var errNoRecovery = &api.Error{
@@ -156,7 +157,7 @@ func (s *service) advanceRecovery(ctx context.Context, work *extension.Run, _ st
 		return "", err
 	}
 	controller := recovery.Controller{
-		Backups: recoveryBackups{s}, Delivery: s.Delivery, Releases: s.Releases,
+		Backups: recoveryBackups{s}, Delivery: s.Delivery, Composer: desired.Composer{Secrets: s.Secrets}, Releases: s.Releases,
 		ReaddressBuilder: s.ReaddressBuilder, ReadCommand: readCommandResponse,
 	}
 	var again bool

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -30,7 +31,7 @@ func markReplaced(ctx context.Context, c *extension.Context, tx pgx.Tx, state *r
 
 // detectReplacedNode notices a further lost node, which joins as an empty machine. No push can precede this report.
 func detectReplacedNode(ctx context.Context, c *extension.Context, tx pgx.Tx, report schema.Report) error {
-	if recovery.HasSurvived(delivery.Pushed{Report: report}) {
+	if recovery.HasSurvived(parts.Node{Report: report}) {
 		return nil
 	}
 	last, err := delivery.ReadPushed(ctx, tx, report.Node)

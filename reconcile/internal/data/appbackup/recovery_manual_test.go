@@ -12,7 +12,7 @@ import (
 	"github.com/mesh-control/mesh/internal/protocol/backupfile"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -25,9 +25,9 @@ func (m *mesh) recoverFromFile(first string) {
 	m.inTx(func(ctx context.Context, tx pgx.Tx) error {
 		m.check(PrepareRecovery(ctx, m.Context(), tx, backupfile.Summary{Node: first}, false))
 		m.check(abandonRuns(ctx, nil, tx, extension.Restore{})) // the installer runs the hooks afterwards
-		_, err := m.config.Delivery.Send(ctx, m.Context(), tx, delivery.Update{
-			Node: first, Edit: func(delivery.Pushed) (splice.State, error) { return splice.Empty(first), nil },
-		})
+		last, err := delivery.ReadPushed(ctx, tx, first)
+		m.check(err)
+		_, err = m.config.Delivery.Send(ctx, m.Context(), tx, delivery.Origin{}, delivery.UpdateTo(last, parts.Set{}))
 		return err
 	})
 	m.tick()

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -109,7 +109,7 @@ func TestRecoveryKeepsTheLaterChangesOfASurvivor(t *testing.T) {
 	before := n3.running
 	wantUnchanged := func(when string) {
 		t.Helper()
-		if changed := append(splice.Changed(before, n3.running), splice.Changed(provider, n2.running)...); len(changed) > 0 {
+		if changed := append(parts.Changed(before, n3.running), parts.Changed(provider, n2.running)...); len(changed) > 0 {
 			t.Errorf("changed %s: %q, want none", when, changed)
 		}
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -47,7 +47,11 @@ func (m *mesh) backUpForRecovery(modules ...string) (lose func(first string)) {
 
 func (m *mesh) wipe(node string) {
 	h := m.hosts[node]
-	h.declared, h.running, h.data, h.complete, h.statuses = schema.Declaration{Epoch: m.epoch}, splice.Empty(node), map[string][]int{}, 0, nil
+	h.declared = schema.Declaration{Epoch: m.epoch}
+	h.running = parts.Set{Node: node}
+	h.data = map[string][]int{}
+	h.complete = 0
+	h.statuses = nil
 }
 
 func recoverLost(nodes string) api.RestoreIn {

@@ -68,7 +68,7 @@ func TestTenantDeletionWaitsForAnUnreachableNodeAndSparesOthers(t *testing.T) {
 	m := newTenantMesh(t)
 	m.record(application("blog", "1", withVolume))
 	m.deployFor("beta", "n1", api.PlaceIn{Module: "blog"})
-	deployed := m.hosts["n1"].running.Modules["blog"]
+	deployed := m.hosts["n1"].running.Manifest("blog")
 	m.record(application("blog", "2", withVolume))
 	wantError(m, api.TenantRemove, api.TenantRemoveIn{Name: "acme", DeleteData: true, Confirmed: []string{}}, "did not list shop")
 	m.setFault("n1", cutOff)
@@ -87,7 +87,7 @@ func TestTenantDeletionWaitsForAnUnreachableNodeAndSparesOthers(t *testing.T) {
 	}
 	m.wantRunningOn("shop")
 	m.wantShopData("database blog", "volume blog/cache", "volume blog/files")
-	if got := m.hosts["n1"].running.Modules["blog"]; got != deployed {
+	if got := m.hosts["n1"].running.Manifest("blog"); got != deployed {
 		t.Errorf("blog runs %q, want %q as before", got, deployed)
 	}
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 )
 
 // replacedVersion is what the undo of a version change needs.
 type replacedVersion struct {
-	Deployed     map[string]splice.Version `json:"deployed,omitempty"`
-	Assignments  []api.Assignment          `json:"assignments,omitempty"`
-	Config       int                       `json:"config,omitempty"` // the current revision, which may not have been deployed
-	AddedDomains []api.Domain              `json:"addedDomains,omitempty"`
+	Deployed     map[string]parts.Version `json:"deployed,omitempty"`
+	Assignments  []api.Assignment         `json:"assignments,omitempty"`
+	Config       int                      `json:"config,omitempty"` // the current revision, which may not have been deployed
+	AddedDomains []api.Domain             `json:"addedDomains,omitempty"`
 }
 
 // prepareRelease changes the module's secrets and version as a step's release needs them.
@@ -77,13 +77,13 @@ func (r runner) applyVersion(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	r.Version.Pinned = map[string]splice.Version{}
+	r.Version.Pinned = map[string]parts.Version{}
 	for _, a := range assignments {
 		replica := record.ReplicaOn(r.Version.Origins[a.Node])
 		if running, found := deployed[a.Node]; found && !r.Version.Recreates {
 			a.Bindings = running.Bindings
 		}
-		r.Version.Pinned[a.Node] = splice.Version{Manifest: replica.Manifest, Settings: replica.Settings, Bindings: a.Bindings, Config: config}
+		r.Version.Pinned[a.Node] = parts.Version{Manifest: replica.Manifest, Settings: replica.Settings, Bindings: a.Bindings, Config: config}
 	}
 	if err := releases.AssignVersions(ctx, r.c, tx, r.Module, r.Version.Pinned); err != nil {
 		return err

@@ -15,8 +15,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
@@ -103,7 +103,7 @@ func (s *service) describeVersion(ctx context.Context, tx pgx.Tx, module string)
 
 // versionsToRecord is like [releases.LastDeployed]. If no deploy has succeeded, the data can only be from the newest build. If the
 // nodes are unknown, they are those that have the module or its volumes.
-func versionsToRecord(ctx context.Context, tx pgx.Tx, module string) (map[string]splice.Version, splice.Version, error) {
+func versionsToRecord(ctx context.Context, tx pgx.Tx, module string) (map[string]parts.Version, parts.Version, error) {
 	deployed, common, err := releases.LastDeployed(ctx, tx, module)
 	if err != nil {
 		return nil, common, err
@@ -116,12 +116,12 @@ func versionsToRecord(ctx context.Context, tx pgx.Tx, module string) (map[string
 		return nil, common, err
 	}
 	if len(deployed) == 0 {
-		common = splice.Version{Manifest: p.Mesh.Manifests[module].Digest, Config: api.ConfigRevision{Own: p.Mesh.Configs[module]}}
+		common = parts.Version{Manifest: p.Mesh.Manifests[module].Digest, Config: api.ConfigRevision{Own: p.Mesh.Configs[module]}}
 	}
 	if common.Manifest == "" {
 		return nil, common, nil
 	}
-	deployed = map[string]splice.Version{}
+	deployed = map[string]parts.Version{}
 	for _, v := range p.Volumes[module] {
 		if v.Superseded.IsZero() {
 			deployed[v.Node] = common
@@ -129,7 +129,7 @@ func versionsToRecord(ctx context.Context, tx pgx.Tx, module string) (map[string
 	}
 	for _, a := range p.Mesh.Assignments {
 		if a.Module == module {
-			deployed[a.Node] = splice.Version{Manifest: common.Manifest, Settings: a.Settings, Bindings: a.Bindings}
+			deployed[a.Node] = parts.Version{Manifest: common.Manifest, Settings: a.Settings, Bindings: a.Bindings}
 		}
 	}
 	if len(deployed) == 0 {

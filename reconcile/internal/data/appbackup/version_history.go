@@ -13,7 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 )
 
@@ -35,7 +35,7 @@ func (s *service) captureHistory(ctx context.Context, tx pgx.Tx, module, id stri
 		return err
 	}
 	digests := map[string]bool{}
-	history.EachVersion(func(v *splice.Version) { digests[v.Manifest] = true })
+	history.EachVersion(func(v *parts.Version) { digests[v.Manifest] = true })
 	if history.Manifests, err = inventory.Documents(ctx, tx, slices.Collect(maps.Keys(digests))); err != nil {
 		return err
 	}
@@ -86,14 +86,14 @@ func (s *service) restoreHistory(ctx context.Context, c *extension.Context, tx p
 			return err
 		}
 	}
-	history.EachVersion(func(v *splice.Version) { v.Config.Own = renumbered[v.Config.Own] })
+	history.EachVersion(func(v *parts.Version) { v.Config.Own = renumbered[v.Config.Own] })
 	return releases.Import(ctx, tx, record.Module, history.Releases)
 }
 
 // revisionsByLastUse returns the revisions of the config that a history names, with the most recently used one last.
 func revisionsByLastUse(history *moduleversion.History) []int {
 	lastUse, position := map[int]int{}, 0
-	history.EachVersion(func(v *splice.Version) {
+	history.EachVersion(func(v *parts.Version) {
 		position++
 		lastUse[v.Config.Own] = position
 	})

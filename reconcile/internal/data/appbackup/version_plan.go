@@ -19,7 +19,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -38,9 +38,9 @@ type versionChange struct {
 	Origins   map[string]string `json:"origins,omitempty"`   // by node: the backup's replica that it continues
 	Secrets   secretChange      `json:"secrets,omitzero"`
 	// Pinned holds, by node, the versions that the run's releases give the module, once it has changed them.
-	Pinned map[string]splice.Version `json:"pinned,omitempty"`
-	Before replacedVersion           `json:"before,omitzero"`
-	Config int                       `json:"config,omitempty"` // the revision that the run has made the current one
+	Pinned map[string]parts.Version `json:"pinned,omitempty"`
+	Before replacedVersion          `json:"before,omitzero"`
+	Config int                      `json:"config,omitempty"` // the revision that the run has made the current one
 	// Undoes is set if the config that was waiting for a deploy returns too. In a deploy's point, it is part of what is undone.
 	Undoes bool `json:"undoes,omitempty"`
 

@@ -62,8 +62,8 @@ func Manifests(ctx context.Context, q Queryer) (map[string]ManifestRow, error) {
 // are content-addressed and never go stale.
 var manifestCache = struct {
 	sync.Mutex
-	documents map[string]schema.Manifest
-}{documents: map[string]schema.Manifest{}}
+	documents map[string]*schema.Manifest
+}{documents: map[string]*schema.Manifest{}}
 
 // maxCachedManifests is the size above which manifestCache is cleared.
 const maxCachedManifests = 10_000
@@ -71,7 +71,19 @@ const maxCachedManifests = 10_000
 // Documents returns the manifests with the given digests, omitting unknown ones. They are cached, so
 // callers must not modify them.
 func Documents(ctx context.Context, q Queryer, digests []string) (map[string]schema.Manifest, error) {
-	out := make(map[string]schema.Manifest, len(digests))
+	shared, err := cachedDocuments(ctx, q, digests)
+	if err != nil {
+		return nil, err
+	}
+	out := make(map[string]schema.Manifest, len(shared))
+	for digest, document := range shared {
+		out[digest] = *document
+	}
+	return out, nil
+}
+
+func cachedDocuments(ctx context.Context, q Queryer, digests []string) (map[string]*schema.Manifest, error) {
+	out := make(map[string]*schema.Manifest, len(digests))
 	var missing []string
 	manifestCache.Lock()
 	for _, digest := range digests {
@@ -94,7 +106,7 @@ func Documents(ctx context.Context, q Queryer, digests []string) (map[string]sch
 	_, err = pgx.ForEachRow(rows, []any{&digest, &text}, func() error {
 		var document schema.Manifest
 		err := json.Unmarshal(text, &document)
-		out[digest] = document
+		out[digest] = &document
 		return err
 	})
 	if err != nil {
@@ -111,6 +123,33 @@ func Documents(ctx context.Context, q Queryer, digests []string) (map[string]sch
 		}
 	}
 	return out, nil
+}
+
+// manifestsToCompose is [Manifests] without their builds. It copies each document only once.
+func manifestsToCompose(ctx context.Context, q Queryer) (map[string]compose.Manifest, error) {
+	var modules, digests []string
+	if err := q.QueryRow(ctx, `SELECT array_agg(module), array_agg(digest) FROM mesh.manifests`).Scan(&modules, &digests); err != nil {
+		return nil, fmt.Errorf("list each module's current manifest: %w", err)
+	}
+	documents, err := cachedDocuments(ctx, q, digests)
+	if err != nil {
+		return nil, err
+	}
+	manifests := make(map[string]compose.Manifest, len(modules))
+	for i, module := range modules {
+		manifest := compose.Manifest{Digest: digests[i]}
+		if document := documents[manifest.Digest]; document != nil {
+			manifest.Document = *document
+		}
+		manifests[module] = manifest
+	}
+	return manifests, nil
+}
+
+// CurrentDigest returns the digest of a module's current manifest, or "" if it has not been built.
+func CurrentDigest(ctx context.Context, q Queryer, module string) (string, error) {
+	return store.Value[string](ctx, q, "look up the current manifest of "+module,
+		`SELECT coalesce((SELECT digest FROM mesh.manifests WHERE module = $1), '')`, module)
 }
 
 // readPinnedManifests reads the manifests that assignments are pinned to.

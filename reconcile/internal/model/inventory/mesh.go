@@ -29,6 +29,13 @@ func MeshOf(ctx context.Context, q Queryer, node string) (compose.Mesh, error) {
 	return snapshot.Mesh, err
 }
 
+// MeshOfModules is like [Mesh], but has only the assignments of some modules.
+func MeshOfModules(ctx context.Context, q Queryer, modules ...string) (compose.Mesh, error) {
+	return loadMesh(ctx, q, func(compose.Mesh) ([]api.Assignment, error) {
+		return queryAssignments(ctx, q, `module = ANY($1)`, modules)
+	})
+}
+
 // MeshOfDependencies is like [Mesh], but omits the assignments of modules that neither require nor provide anything.
 // It is enough to find the providers of any module, but not to compose.
 func MeshOfDependencies(ctx context.Context, q Queryer) (compose.Mesh, error) {
@@ -82,7 +89,7 @@ func (s Snapshot) LacksDependencies(node string) bool {
 }
 
 func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh) ([]api.Assignment, error)) (compose.Mesh, error) {
-	mesh := compose.Mesh{Manifests: map[string]compose.Manifest{}}
+	var mesh compose.Mesh
 	used, err := RegistryInUse(ctx, q)
 	if err != nil {
 		return mesh, err
@@ -108,19 +115,11 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 	if mesh.Handovers, err = readHandovers(ctx, q); err != nil {
 		return mesh, err
 	}
-	nodes, err := Nodes(ctx, q)
-	if err != nil {
+	if mesh.Nodes, err = nodesToCompose(ctx, q); err != nil {
 		return mesh, err
 	}
-	for _, node := range nodes {
-		mesh.Nodes = append(mesh.Nodes, node.Compose())
-	}
-	manifests, err := Manifests(ctx, q)
-	if err != nil {
+	if mesh.Manifests, err = manifestsToCompose(ctx, q); err != nil {
 		return mesh, err
-	}
-	for module, row := range manifests {
-		mesh.Manifests[module] = compose.Manifest{Digest: row.Digest, Document: row.Document}
 	}
 	if err := addEnvironments(ctx, q, &mesh); err != nil {
 		return mesh, err
@@ -152,13 +151,7 @@ func loadMesh(ctx context.Context, q Queryer, loadAssignments func(compose.Mesh)
 	return mesh.Indexed(), nil
 }
 
-// Foundation returns the resources that the installer created on a node.
-func Foundation(ctx context.Context, q Queryer, node string) ([]schema.Resource, error) {
-	byNode, err := Foundations(ctx, q)
-	return append([]schema.Resource{}, byNode[node]...), err
-}
-
-// Foundations is like [Foundation] for all nodes. Only the first machine has such resources.
+// Foundations returns, by node, the resources that the installer created. Only the first machine has any.
 func Foundations(ctx context.Context, q Queryer) (map[string][]schema.Resource, error) {
 	rows, err := q.Query(ctx, `SELECT node, document FROM mesh.foundation_resources ORDER BY id`)
 	if err != nil {

@@ -275,6 +275,33 @@ func IsHostOutdated(ctx context.Context, q Queryer, node string) (bool, error) {
 	return isOutdated(protocol), err
 }
 
+// nodesToCompose is [Nodes] without the keys and labels, which are most of its cost.
+func nodesToCompose(ctx context.Context, q Queryer) (nodes []compose.Node, _ error) {
+	rows, err := q.Query(ctx, `
+SELECT count(*) OVER (), name, address, fingerprint, platform, schema, capabilities, number, public_address, remote, protocol,
+  `+privateRangeSQL+` FROM mesh.nodes ORDER BY name`)
+	if err != nil {
+		return nil, fmt.Errorf("list nodes: %w", err)
+	}
+	var count int
+	var n compose.Node
+	var protocol *int
+	columns := []any{
+		&count, &n.Name, &n.Address, &n.Fingerprint, &n.Platform, &n.Schema, &n.Capabilities, &n.Number, &n.PublicAddress, &n.Remote,
+		&protocol, &n.PrivateRange,
+	}
+	_, err = pgx.ForEachRow(rows, columns, func() error {
+		n.HostOutdated = isOutdated(protocol)
+		nodes = append(slices.Grow(nodes, count-len(nodes)), n)
+		n = compose.Node{}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list nodes: %w", err)
+	}
+	return nodes, nil
+}
+
 // Nodes returns all nodes, sorted by name.
 func Nodes(ctx context.Context, q Queryer) ([]NodeRow, error) {
 	return store.Rows(ctx, q, scanNode, "list nodes", `SELECT `+nodeColumns+` FROM mesh.nodes ORDER BY name`)

@@ -20,8 +20,9 @@ SELECT node, received_at, body->'inventory'->$2::text, (
   SELECT jsonb_object_agg(module || '/' || name, jsonb_build_object('superseded', vacated_at, 'laterUse', later_use))
   FROM mesh.vacated_nodes v, unnest(volumes) AS name
   WHERE v.node = r.node AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE (a.module, a.node) = (v.module, v.node)))
-FROM mesh.reports r WHERE $1 IN ('', node) AND body->'inventory' ? $2`,
-		filter.Node, schema.InventoryVolumes)
+FROM mesh.reports r WHERE $1 IN ('', node) AND body->'inventory' ? $2
+  AND ($3 = '' OR body->'inventory'->$2::text @> jsonb_build_array(jsonb_build_object('module', $3::text)))`,
+		filter.Node, schema.InventoryVolumes, filter.Module)
 	if err != nil {
 		return nil, fmt.Errorf("list volumes: %w", err)
 	}

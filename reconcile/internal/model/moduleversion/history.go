@@ -2,7 +2,7 @@ package moduleversion
 
 import (
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -15,15 +15,15 @@ type History struct {
 
 // Release is a finished release, and the module's version on each node before and after it.
 type Release struct {
-	Status api.Release               `json:"status"`
-	Before map[string]splice.Version `json:"before"`
-	After  map[string]splice.Version `json:"after"`
+	Status api.Release              `json:"status"`
+	Before map[string]parts.Version `json:"before"`
+	After  map[string]parts.Version `json:"after"`
 }
 
 // EachVersion calls edit for the versions of all releases, oldest first.
-func (h *History) EachVersion(edit func(*splice.Version)) {
+func (h *History) EachVersion(edit func(*parts.Version)) {
 	for _, release := range h.Releases {
-		for _, byNode := range []map[string]splice.Version{release.Before, release.After} {
+		for _, byNode := range []map[string]parts.Version{release.Before, release.After} {
 			for node, version := range byNode {
 				edit(&version)
 				byNode[node] = version

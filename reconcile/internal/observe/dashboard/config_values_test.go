@@ -28,7 +28,7 @@ func TestVariableFieldsAreLiteralAndPastedFilesLoseNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	env := map[string]string{}
-	for _, r := range pushed.Resources {
+	for _, r := range pushed.Declaration().Resources {
 		maps.Copy(env, r.Env)
 	}
 	if env["FIELD"] != value || env["PASTED"] != "pa$$word" {

@@ -51,9 +51,6 @@ func planPush(r *request) (*plan, error) {
 		p.Facts = []fact{{"Nodes", listNodes(slices.Collect(maps.Keys(push.Plans)))}, {"Plan", preview.Hash}}
 	}
 	p.addReleases(preview.Modules, pushed)
-	if err := r.blockDuringRollouts(p, push); err != nil {
-		return nil, err
-	}
 	if in.Behind {
 		if err := r.warnOfUnbuilt(p); err != nil {
 			return nil, err
@@ -72,6 +69,11 @@ func (p *plan) addObstacles(node api.NodePlan) {
 	p.warnOfHeldBack(node.Blocked)
 	if node.Suspended != "" {
 		p.Blocked = append(p.Blocked, api.Blocked{Message: "pushes are suspended: " + node.Suspended, Remedy: "mesh node resume " + node.Node})
+	}
+	if node.Rollout != "" && node.Behind {
+		p.Blocked = append(p.Blocked, api.Blocked{
+			Message: node.Node + " is part of unfinished rollout " + node.Rollout, Remedy: "mesh rollout ls",
+		})
 	}
 }
 
@@ -126,20 +128,6 @@ func describeChangesByModule(nodes []api.NodePlan) map[string][]fact {
 		byModule[module] = append(byModule[module], fact{change.Action, joinDetails(text, shortDigests(change.Detail))})
 	}
 	return byModule
-}
-
-func (r *request) blockDuringRollouts(p *plan, push api.PushIn) error {
-	list, err := listIfAllowed(r, api.RolloutList, api.None{})
-	if err != nil {
-		return err
-	}
-	for _, rollout := range list.Rollouts {
-		i := slices.IndexFunc(rollout.Nodes, func(n api.RolloutNode) bool { return push.Plans[n.Node] != "" && n.State != api.NodeApplied })
-		if i >= 0 && (rollout.State == api.RolloutRunning || rollout.State == api.RolloutPaused) {
-			p.Blocked = append(p.Blocked, api.Blocked{Message: rollout.Nodes[i].Node + " is part of unfinished rollout " + rollout.ID, Remedy: "mesh rollout ls"})
-		}
-	}
-	return nil
 }
 
 func (r *request) warnOfUnbuilt(p *plan) error {

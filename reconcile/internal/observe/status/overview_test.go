@@ -76,13 +76,15 @@ func TestModuleHealthFollowsChanges(t *testing.T) {
 	step := func(sql, health, summary string) {
 		t.Helper()
 		execSQL(m, sql, name)
+		m.SplitDocuments()
 		if got := reconciletest.Do(m, api.ModuleShow, api.ModuleRef{Module: name}); got.Health != health || !strings.Contains(got.Summary, summary) {
 			t.Errorf("health = %s (%s), want %s (%s)", got.Health, got.Summary, health, summary)
 		}
 	}
 	step(`UPDATE mesh.node_state SET hash = 'new', document = jsonb_insert(document, '{resources,0}',
   jsonb_build_object('id', $1::text || '/cache', 'type', 'directory', 'path', '/srv/cache'))`, api.HealthBehind, "its configuration has changed")
-	step(`UPDATE mesh.node_state SET document = jsonb_set(document, ARRAY['modules', $1], '"sha256:new"')`, api.HealthBehind, "built, not deployed")
+	step(`UPDATE mesh.node_state SET hash = 'newer', document = jsonb_set(document, ARRAY['modules', $1], '"sha256:new"')`,
+		api.HealthBehind, "built, not deployed")
 	step(`INSERT INTO mesh.stopped_modules VALUES ($1)`, api.HealthIdle, "stopped")
 	step(`UPDATE catalogue.sources SET state = 'invalid', error = 'module.json:1:1: bad' WHERE module = $1`, api.HealthProblem, "invalid")
 	step(`UPDATE mesh.builds SET outcome = '', ended_at = NULL WHERE module = $1`, api.HealthProgressing, "the build is running")

@@ -45,7 +45,8 @@ func TestKeptVersionIsNotOfferedTheBuildOfTheBackup(t *testing.T) {
 		module, node, later)
 	execSQL(m, `UPDATE mesh.reports SET body = jsonb_set(body, ARRAY['inventory', 'releases', $1], to_jsonb($3::text)) WHERE node = $2`,
 		module, node, later)
-	execSQL(m, `UPDATE mesh.node_state SET pushed = pushed, hash = 'another' WHERE node = $1`, node)
+	execSQL(m, `UPDATE mesh.node_state SET hash = 'another' WHERE node = $1`, node)
+	m.SplitDocuments()
 	execSQL(m, `INSERT INTO mesh.kept_versions SELECT module, $2, $3, digest FROM mesh.manifests WHERE module = $1`, module, node, later)
 
 	got := summaryOf(m, module)

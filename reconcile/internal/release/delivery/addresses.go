@@ -9,22 +9,11 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// AddressMove is a provider whose desired version has another port or host than the version that runs. It also describes a
-// host name that passes from one module, as the provider, to another, as its consumer.
-type AddressMove struct {
-	Provider string
-	// Nodes lists the nodes on which it still runs with the old address.
-	Nodes []string
-	// Consumers holds the nodes of each module that uses such a replica.
-	Consumers map[string][]string
-
-	route compose.RouteClaim // the provider's, if a host name passes
-}
-
-// movedReplica is a replica of an [AddressMove].
+// movedReplica is a replica of an [plan.AddressMove].
 type movedReplica struct {
 	Module, Node     string
 	Running, Desired []schema.Provision
@@ -45,19 +34,23 @@ func (m movedReplica) withRunningAddresses() (provisions []schema.Provision, mov
 	return provisions, moved
 }
 
-// readMovedReplicas reads the replicas only of the providers whose stored builds differ in an address, which is rare.
-func readMovedReplicas(ctx context.Context, q inventory.Queryer) ([]movedReplica, error) {
+// MovedReplicas are those of the providers whose next release changes their address.
+type MovedReplicas []movedReplica
+
+// ReadMovedReplicas reads the replicas only of the providers whose stored builds differ in an address, which is rare.
+func ReadMovedReplicas(ctx context.Context, q inventory.Queryer) (MovedReplicas, error) {
 	all, err := store.Rows(ctx, q, pgx.RowToStructByPos[movedReplica], "compare the providers' addresses", `
 WITH candidates AS MATERIALIZED (
   SELECT module FROM mesh.manifest_documents, jsonb_path_query(document, '$.provides[*]') p
   WHERE module = ANY(ARRAY(SELECT module FROM mesh.placed_manifests WHERE document->'provides' <> '[]'))
   GROUP BY module, p->'name' HAVING count(DISTINCT (p->'port', p->'host')) > 1)
 SELECT a.module, a.node, running.document->'provides', desired.document->'provides'
-FROM mesh.assignments a JOIN mesh.replicas sent USING (node, module) JOIN mesh.manifests newest USING (module) LEFT JOIN mesh.reports r USING (node),
+FROM mesh.assignments a JOIN mesh.manifests newest USING (module) LEFT JOIN mesh.reports r USING (node)
+  JOIN mesh.node_parts p ON (p.node, p.kind, p.name) = (a.node, 'module', a.module) AND p.sent IS NOT NULL,
   mesh.manifest_documents running, mesh.manifest_documents desired
 WHERE a.module IN (SELECT module FROM candidates) AND desired.digest = coalesce(a.pinned, newest.digest) AND running.digest = coalesce(
     CASE r.body->'inventory'->'modules'->a.module->>'outcome' WHEN 'rolled-back' THEN r.body->'inventory'->'releases'->>a.module END,
-    sent.version->>'manifest')
+    `+sentManifestSQL+`)
   AND running.document->'provides' <> desired.document->'provides'
 ORDER BY 1, 2`)
 	if err != nil {
@@ -69,8 +62,8 @@ ORDER BY 1, 2`)
 	}), nil
 }
 
-// ReadAddressMoves returns the pending changes of providers' addresses, and then those of host names. Both lists are sorted by provider.
-func ReadAddressMoves(ctx context.Context, q inventory.Queryer) ([]AddressMove, error) {
+// readAddressMoves returns the pending changes of providers' addresses, and then those of host names. Both lists are sorted by provider.
+func readAddressMoves(ctx context.Context, q inventory.Queryer) ([]plan.AddressMove, error) {
 	moves, err := readProviderMoves(ctx, q)
 	if err != nil {
 		return nil, err
@@ -79,8 +72,8 @@ func ReadAddressMoves(ctx context.Context, q inventory.Queryer) ([]AddressMove, 
 	return append(moves, routes...), err
 }
 
-func readProviderMoves(ctx context.Context, q inventory.Queryer) (moves []AddressMove, _ error) {
-	replicas, err := readMovedReplicas(ctx, q)
+func readProviderMoves(ctx context.Context, q inventory.Queryer) (moves []plan.AddressMove, _ error) {
+	replicas, err := ReadMovedReplicas(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +87,7 @@ func readProviderMoves(ctx context.Context, q inventory.Queryer) (moves []Addres
 	users := indexConsumers(mesh)
 	for _, replica := range replicas {
 		if len(moves) == 0 || moves[len(moves)-1].Provider != replica.Module {
-			moves = append(moves, AddressMove{Provider: replica.Module, Consumers: map[string][]string{}})
+			moves = append(moves, plan.AddressMove{Provider: replica.Module, Consumers: map[string][]string{}})
 		}
 		move := &moves[len(moves)-1]
 		move.Nodes = append(move.Nodes, replica.Node)
@@ -125,13 +118,9 @@ func indexConsumers(mesh compose.Mesh) map[offer][]compose.Assignment {
 	return users
 }
 
-// pinRunningAddresses changes assignments so that consumers are bound to the providers as they run. The providers' own resources
+// PinRunningAddresses changes assignments so that consumers are bound to the providers as they run. The providers' own resources
 // stay as desired.
-func pinRunningAddresses(ctx context.Context, q inventory.Queryer, mesh compose.Mesh, assignments []compose.Assignment) error {
-	replicas, err := readMovedReplicas(ctx, q)
-	if err != nil {
-		return err
-	}
+func (replicas MovedReplicas) PinRunningAddresses(mesh compose.Mesh, assignments []compose.Assignment) {
 	for _, replica := range replicas {
 		i := slices.IndexFunc(assignments, func(a compose.Assignment) bool { return a.Module == replica.Module && a.Node == replica.Node })
 		if i < 0 {
@@ -142,5 +131,4 @@ func pinRunningAddresses(ctx context.Context, q inventory.Queryer, mesh compose.
 		manifest.Document.Provides, _ = replica.withRunningAddresses()
 		assignments[i].Pinned = &manifest
 	}
-	return nil
 }

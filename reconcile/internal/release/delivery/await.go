@@ -21,6 +21,9 @@ const (
 // Await waits until the named nodes' declarations have been recomputed, so that callers see their own recent
 // changes. A nil list means all nodes. After 10 seconds without progress, Await stops waiting and returns nil.
 func (d *Delivery) Await(ctx context.Context, c *extension.Context, names []string) error {
+	if err := catchUp(ctx, c); err != nil {
+		return err
+	}
 	start := time.Now()
 	progressed, fewest := start, 0
 	for {
@@ -59,9 +62,11 @@ func countPendingCompositions(ctx context.Context, q inventory.Queryer, nodes []
 	return len(keys), err
 }
 
-// listUncomposed returns the nodes whose composition fails, or has not ended although [Delivery.Await] has waited for it. A change that
+// ListUncomposed returns the nodes whose composition fails, or has not ended although [Delivery.Await] has waited for it. A change that
 // has arrived after a shorter wait belongs to the next plan.
-func listUncomposed(ctx context.Context, q inventory.Queryer, nodes []string, waited time.Duration) (uncomposed []api.UncomposedNode, _ error) {
+func ListUncomposed(
+	ctx context.Context, q inventory.Queryer, nodes []string, waited time.Duration,
+) (uncomposed []api.UncomposedNode, _ error) {
 	causes, err := work.LastErrors(ctx, q, extension.ComposeKind, nodes)
 	if err != nil {
 		return nil, err

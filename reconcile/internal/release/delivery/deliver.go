@@ -13,10 +13,11 @@ import (
 	"github.com/mesh-control/mesh/internal/work"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Kinds of work queue item that this extension processes, in addition to node.compose.
+// Kinds of work queue item that this extension processes.
 const (
 	workDeliver = "node.deliver"
 	workSweep   = "node.deliver-sweep"
@@ -67,9 +68,13 @@ WHERE n.name = $1 AND acknowledged_at IS NULL AND `+inventory.ClonesColumn()+` I
 }
 
 // resendUnacknowledged schedules another delivery of each declaration that its node has not acknowledged
-// within resendAfter.
+// within resendAfter. It also does the periodic upkeep of the parts.
 func (d *Delivery) resendUnacknowledged(ctx context.Context, run *extension.Run, _ string) (string, error) {
+	parts.ExpireCache(time.Now())
 	return extension.Done, run.Tx(ctx, func(tx pgx.Tx) error {
+		if err := CatchUp(ctx, tx); err != nil {
+			return err
+		}
 		nodes, err := store.Rows(ctx, tx, pgx.RowTo[string], "list nodes with unacknowledged declarations", `
 SELECT DISTINCT node FROM mesh.declarations
 WHERE acknowledged_at IS NULL AND coalesce(published_at, pushed_at) < mesh.mesh_now() - $1::interval`, resendAfter)

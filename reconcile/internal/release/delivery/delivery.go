@@ -16,7 +16,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
 )
 
 //go:embed migrations/*.sql
@@ -24,21 +23,19 @@ var migrationFiles embed.FS
 
 // Config holds the dependencies of the delivery extension.
 type Config struct {
-	Bus     *bus.Conn
-	Admin   bus.Admin
-	Secrets *secrets.Secrets
-	Key     ed25519.PrivateKey // signs declarations
-	Epoch   int64
-	Log     *slog.Logger
+	Bus   *bus.Conn
+	Admin bus.Admin
+	Key   ed25519.PrivateKey // signs declarations
+	Epoch int64
+	Log   *slog.Logger
 }
 
-// Delivery composes declarations from assignments and pushes them to nodes.
+// Delivery sends declarations to nodes, and follows their reports.
 type Delivery struct {
-	config   Config
-	releaser Releaser
-	running  sync.WaitGroup
-	stop     context.CancelFunc
-	changed  broadcast.Signal // this controller has stored a report, or the progress of a push
+	config  Config
+	running sync.WaitGroup
+	stop    context.CancelFunc
+	changed broadcast.Signal // this controller has stored a report, or the progress of a push
 }
 
 // New returns a Delivery. It does no I/O until the extension starts.
@@ -65,7 +62,6 @@ func (d *Delivery) Extension() extension.Extension {
 		Prune:        pruneDeclarations,
 		API:          func(*extension.Context) []extension.Method { return d.apiMethods() },
 		Reconcilers: []extension.Reconciler{
-			{Name: extension.ComposeKind, ShardBy: extension.ShardNode, Run: d.composeNode},
 			{Name: workDeliver, ShardBy: extension.ShardNode, Run: d.publishDeclaration},
 			{Name: workSweep, ShardBy: extension.ShardNone, Run: d.resendUnacknowledged, Periodic: []extension.Periodic{{Key: "sweep", Every: 15 * time.Second}}},
 		},
@@ -74,35 +70,19 @@ func (d *Delivery) Extension() extension.Extension {
 			Actions: []string{api.DeliveryPlan.Action, api.DeliveryPush.Action, api.NodeList.Action, api.NodeSuspend.Action},
 		},
 		SelfCheck: d.selfCheck,
-		Start:     d.startCreatingNodeQueues,
+		Start:     d.start,
 		Stop:      d.stopCreatingNodeQueues,
 	}
 }
 
 func (d *Delivery) apiMethods() []extension.Method {
 	type mc = extension.MethodContext
-	// A rollback can change any module's assignments, so it requires permission on the whole mesh.
-	rollback := extension.Options{LongPoll: true}
-	pushed := extension.Options{Resources: extension.OnEach("node", func(in api.PushIn) []string { return slices.Sorted(maps.Keys(in.Plans)) })}
-	planned := extension.Options{LongPoll: true, Resources: extension.OnEach("node", func(in api.PlanIn) []string { return in.Nodes })}
 	watched := extension.Options{
 		LongPoll: true, Resources: extension.OnEach("node", func(in api.DeliveryWatchIn) []string { return slices.Sorted(maps.Keys(in.Generations)) }),
 	}
 	return []extension.Method{
-		extension.Handle(api.DeliveryPlan, planned, func(ctx context.Context, c *mc, in api.PlanIn) (api.PlanOut, error) {
-			return d.planPush(ctx, c, in)
-		}),
-		extension.Handle(api.DeliveryPush, pushed, func(ctx context.Context, c *mc, in api.PushIn) (api.PushOut, error) {
-			return d.pushPlans(ctx, c, in)
-		}),
 		extension.Handle(api.DeliveryWatch, watched, func(ctx context.Context, c *mc, in api.DeliveryWatchIn) (api.DeliveryWatchOut, error) {
 			return d.watchPushes(ctx, c.Context, in)
-		}),
-		extension.Handle(api.DeliveryRollbackPlan, rollback, func(ctx context.Context, c *mc, in api.RollbackIn) (api.RollbackPlan, error) {
-			return d.planRollback(ctx, c, in)
-		}),
-		extension.Handle(api.DeliveryRollback, rollback, func(ctx context.Context, c *mc, in api.RollbackIn) (api.PushOut, error) {
-			return d.rollBackNode(ctx, c, in)
 		}),
 		extension.Handle(api.NodeSuspend, extension.Options{
 			Resources: extension.On("node", func(in api.NodeSuspendIn) string { return in.Node }),
@@ -126,9 +106,17 @@ func (d *Delivery) apiMethods() []extension.Method {
 	}
 }
 
+func (d *Delivery) start(ctx context.Context, c *extension.Context) error {
+	if err := catchUp(ctx, c); err != nil {
+		return err
+	}
+	d.startCreatingNodeQueues(c)
+	return nil
+}
+
 // startCreatingNodeQueues creates every node's broker queues in the background, so that a host finds its
 // queue before the first push.
-func (d *Delivery) startCreatingNodeQueues(_ context.Context, c *extension.Context) error {
+func (d *Delivery) startCreatingNodeQueues(c *extension.Context) {
 	ctx, cancel := context.WithCancel(context.Background())
 	d.stop = cancel
 	d.running.Go(func() {
@@ -145,7 +133,6 @@ func (d *Delivery) startCreatingNodeQueues(_ context.Context, c *extension.Conte
 			}
 		}
 	})
-	return nil
 }
 
 func (d *Delivery) stopCreatingNodeQueues(context.Context) error {

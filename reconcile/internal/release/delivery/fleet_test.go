@@ -114,9 +114,12 @@ func TestBlockedModuleIsComposedAsItWasLastPushed(t *testing.T) {
 	m.StartReconcilers()
 	var composed schema.Declaration
 	waitUntil(t, module+" is blocked", func() bool {
-		declaration, blocked, err := delivery.Composed(t.Context(), m.Pool, node)
-		composed = declaration
-		return err == nil && slices.ContainsFunc(blocked, func(b api.Blocked) bool { return b.Module == module && b.Reason == compose.NotBuilt })
+		n, err := delivery.ReadPushed(t.Context(), m.Pool, node)
+		if err != nil {
+			return false
+		}
+		composed = n.Wanted.Declaration()
+		return slices.ContainsFunc(n.Blocked, func(b api.Blocked) bool { return b.Module == module && b.Reason == compose.NotBuilt })
 	})
 	pushed, err := delivery.LastPushed(t.Context(), m.Pool, node)
 	if err != nil {

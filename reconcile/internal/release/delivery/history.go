@@ -91,3 +91,10 @@ func diffModules(before, after map[string]string) []api.ModuleChange {
 	}
 	return changes
 }
+
+// MarkRollback records that a push has rolled a node back to an earlier generation.
+func MarkRollback(ctx context.Context, tx pgx.Tx, node string, generation, to int64) error {
+	return store.Exec(ctx, tx, "mark the push to node "+node+" as a rollback", `
+UPDATE mesh.declarations SET rolled_back_to = $3
+WHERE node = $1 AND generation = $2 AND epoch = (SELECT max(epoch) FROM mesh.declarations WHERE node = $1)`, node, generation, to)
+}

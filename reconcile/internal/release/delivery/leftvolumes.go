@@ -3,121 +3,86 @@ package delivery
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/projectdir"
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/release/delivery/internal/volumes"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
+	"github.com/mesh-control/mesh/reconcile/internal/model/volumes"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// volumeChange is a change of a module's manifest on a node that has volumes of it. Manifests are compared instead of
-// declarations, because a stopped module declares no containers.
-type volumeChange struct {
-	node, module  string
-	before, after string // manifest digests
-	was, will     volumes.Version
-	existing      []schema.Volume
-	directories   []string // see [projectdir.InventoryKey]
-	replaced      []volumes.Replacement
-	dropped       []volumes.Drop // without those that the operator has discarded
-}
-
-// readVolumeChanges compares what nodes run with next, which holds manifest digests by node and module.
-func readVolumeChanges(ctx context.Context, q inventory.Queryer, last map[string]Pushed, next map[string]map[string]string) ([]volumeChange, error) {
-	reported, err := store.Value[map[string]struct{ Volumes, Directories json.RawMessage }](ctx, q, "list the nodes' volumes", `
-SELECT jsonb_object_agg(node, jsonb_build_object('Volumes', volumes, 'Directories', directories))
-FROM mesh.reports, jsonb_extract_path(body, 'inventory', $2) volumes, jsonb_extract_path(body, 'inventory', $3) directories
-WHERE node = ANY($1) AND (volumes <> '[]' OR directories <> '[]')`,
-		slices.Collect(maps.Keys(next)), schema.InventoryVolumes, projectdir.InventoryKey)
-	if err != nil {
-		return nil, err
-	}
-	var changes []volumeChange
-	var digests []string
-	for node := range next {
-		lists := reported[node]
-		var all []schema.Volume
-		_ = json.Unmarshal(lists.Volumes, &all) // one node's malformed list must not stop the plans of all
-		for module, after := range next[node] {
-			if last[node].Modules[module] == after { // the node has been sent it, so it is too late to hold it back
-				continue
-			}
-			c := volumeChange{node: node, module: module, after: after, directories: projectdir.Reported(lists.Directories, module)}
-			c.existing = projectdir.WithVolumes(module, all, c.directories)
-			if len(c.existing)+len(c.directories) == 0 && !last[node].writesToNode(module) {
-				continue
-			}
-			if c.before, err = lastManifestOn(ctx, q, last[node], module); err != nil {
-				return nil, err
-			}
-			if c.before == after {
-				continue
-			}
-			changes = append(changes, c)
-			digests = append(digests, c.before, after)
+// ReadVolumeChanges compares what the nodes run with next, which has a manifest's digest for each replica. It omits the replicas
+// without storage.
+func ReadVolumeChanges(
+	ctx context.Context, q inventory.Queryer, nodes map[string]parts.Node, next map[plan.Replica]string,
+) (changes []plan.VolumeChange, _ error) {
+	for replica, manifest := range next {
+		last := nodes[replica.Node]
+		if last.Manifest(replica.Module) == manifest { // the node has been sent it, so it is too late to hold it back
+			continue
 		}
-	}
-	manifests, err := inventory.Documents(ctx, q, digests)
-	if err != nil {
-		return nil, err
-	}
-	facts, err := inventory.ImageFacts(ctx, q, digests)
-	if err != nil {
-		return nil, err
-	}
-	for i := range changes {
-		c := &changes[i]
-		c.was = volumes.Version{Manifest: manifests[c.before], Images: facts[c.before]}
-		c.will = volumes.Version{Manifest: manifests[c.after], Images: facts[c.after]}
-		c.replaced = volumes.Replaced(c.was, c.will, c.existing)
-		if err := c.findDropped(ctx, q); err != nil {
+		change, err := readVolumeChange(ctx, q, last, replica.Module, manifest)
+		if err != nil {
 			return nil, err
+		}
+		if change != nil {
+			changes = append(changes, *change)
 		}
 	}
 	return changes, nil
 }
 
-// findDropped sets c.dropped.
-func (c *volumeChange) findDropped(ctx context.Context, q inventory.Queryer) error {
-	if ownmodules.IsShipped(c.module) {
-		return nil
+func readVolumeChange(ctx context.Context, q inventory.Queryer, last parts.Node, module, after string) (*plan.VolumeChange, error) {
+	directories := projectdir.Reported(last.Report.Inventory[projectdir.InventoryKey], module)
+	existing := projectdir.WithVolumes(module, last.Volumes(), directories)
+	if len(existing)+len(directories) == 0 && !writesToNode(last.Set, module) {
+		return nil, nil
 	}
-	c.dropped = volumes.Dropped(c.was, c.will, c.existing, c.directories)
-	if len(c.dropped) == 0 {
-		return nil
-	}
-	paths, err := inventory.ReadPaths(ctx, q, c.module)
+	before, err := lastManifestOn(ctx, q, last, module)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	c.dropped = slices.DeleteFunc(c.dropped, func(d volumes.Drop) bool {
+	if before == after {
+		return nil, nil
+	}
+	manifests, err := inventory.Documents(ctx, q, []string{before, after})
+	if err != nil {
+		return nil, err
+	}
+	facts, err := inventory.ImageFacts(ctx, q, []string{before, after})
+	if err != nil {
+		return nil, err
+	}
+	c := &plan.VolumeChange{
+		Module: module, Node: last.Node, Existing: existing,
+		Before: volumes.Version{Manifest: manifests[before], Images: facts[before]},
+		After:  volumes.Version{Manifest: manifests[after], Images: facts[after]},
+	}
+	if !ownmodules.IsShipped(module) {
+		c.Dropped = volumes.Dropped(c.Before, c.After, existing, directories)
+	}
+	if len(c.Dropped) == 0 {
+		return c, nil
+	}
+	paths, err := inventory.ReadPaths(ctx, q, module)
+	if err != nil {
+		return nil, err
+	}
+	c.Dropped = slices.DeleteFunc(c.Dropped, func(d volumes.Drop) bool {
 		return slices.Contains(paths.Rules, api.PathRule{Container: d.Container, Path: d.Target})
 	})
-	return nil
-}
-
-// hasStorage reports whether a module has a volume or a directory on the node.
-func (p Pushed) hasStorage(module string) bool {
-	var all []schema.Volume
-	_ = json.Unmarshal(p.Report.Inventory[schema.InventoryVolumes], &all) // a node may report none
-	directories := projectdir.Reported(p.Report.Inventory[projectdir.InventoryKey], module)
-	return len(projectdir.WithVolumes(module, all, nil))+len(directories) > 0 || p.writesToNode(module)
+	return c, nil
 }
 
 // writesToNode reports whether a container of a module mounts a path of the node writable.
-func (p Pushed) writesToNode(module string) bool {
-	for i := range p.Resources { // by index, because resources are large and most belong to other modules
-		r := &p.Resources[i]
-		if schema.ModuleOf(r.ID) == module && slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return m.Source != "" && !m.ReadOnly }) {
+func writesToNode(s parts.Set, module string) bool {
+	for r := range s.Each(module) {
+		if slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return m.Source != "" && !m.ReadOnly }) {
 			return true
 		}
 	}
@@ -125,10 +90,8 @@ func (p Pushed) writesToNode(module string) bool {
 }
 
 // lastManifestOn returns the manifest of a module that a node runs, or had before the module was removed from it.
-func lastManifestOn(ctx context.Context, q inventory.Queryer, last Pushed, module string) (digest string, err error) {
-	var running map[string]string
-	_ = json.Unmarshal(last.Report.Inventory[schema.InventoryReleases], &running) // an old host has no such entry
-	if digest = cmp.Or(running[module], last.Modules[module]); digest != "" {
+func lastManifestOn(ctx context.Context, q inventory.Queryer, last parts.Node, module string) (digest string, err error) {
+	if digest = cmp.Or(last.Running(module).Reported, last.Manifest(module)); digest != "" {
 		return digest, nil
 	}
 	return store.Value[string](ctx, q, "look up the last manifest of module "+module+" on node "+last.Node, `
@@ -136,90 +99,25 @@ SELECT coalesce((SELECT body->'modules'->>$2::text FROM mesh.declarations WHERE 
   ORDER BY epoch DESC, generation DESC LIMIT 1), '')`, last.Node, module)
 }
 
-// blocked returns the reason to hold the change back, or nil.
-func (c volumeChange) blocked() *api.Blocked {
-	if added, other, found := volumes.Reused(c.was, c.will, c.existing); found {
-		return &api.Blocked{
-			Module: c.module, Reason: compose.DataElsewhere, Volume: other.Volume,
-			Message: fmt.Sprintf("%s would get the data of the volume %s at %s, because %s is another name of it since a rename",
-				added.Container, other.Volume, added.Target, added.Volume),
-			Remedy: "mount a volume with an unused name there",
-		}
-	}
-	var left, effects, renames, creates []string
-	quote := compose.QuoteGrant
-	for _, r := range c.replaced {
-		if r.Empty {
-			left = append(left, r.Old.Volume)
-			effects = append(effects, fmt.Sprintf("%s would start on an empty %s at %s, and leave its data in the %s %s",
-				r.New.Container, r.New.Kind(), r.New.Target, r.Old.Kind(), r.Old.Volume))
-			renames = append(renames, "mesh volume rename "+quote(c.module+"/"+r.Old.Volume)+" "+quote(r.New.Volume))
-			creates = append(creates, "mesh volume create "+quote(c.module+"/"+r.New.Volume))
-		}
-	}
-	for _, d := range c.dropped {
-		left = append(left, d.Volume)
-		effects = append(effects, fmt.Sprintf("%s would lose its mount at %s, and leave its data in the %s %s", d.Container, d.Target, d.Kind(), d.Volume))
-		creates = append(creates, "mesh volume discard "+c.module+"/"+d.Container+" "+quote(d.Target))
-		if d.Kept != "" {
-			renames = append(renames, "mesh volume rename "+quote(c.module+"/"+d.Volume)+" "+quote(d.Kept))
-		}
-	}
-	if len(effects) == 0 {
-		return nil
-	}
-	remedy := "to start empty: " + strings.Join(creates, " && ")
-	if len(renames) > 0 {
-		remedy = "to keep the data: " + strings.Join(renames, " && ") + "; " + remedy
-	}
-	return &api.Blocked{Module: c.module, Reason: compose.DataElsewhere, Volume: left[0], Message: strings.Join(effects, "; "), Remedy: remedy}
-}
-
-// CheckVolumes holds back a manifest that would leave a module's volume on a node behind and start on an empty one. It
-// only warns if the other volume exists.
-func CheckVolumes(ctx context.Context, q inventory.Queryer, last Pushed, module, manifest string) (_ *api.Blocked, warnings []string, _ error) {
-	if !last.hasStorage(module) { // saves a query for each replica
-		return nil, nil, nil
-	}
-	changes, err := readVolumeChanges(ctx, q, map[string]Pushed{last.Node: last}, map[string]map[string]string{last.Node: {module: manifest}})
-	if err != nil {
-		return nil, nil, err
-	}
-	if len(changes) == 0 {
-		return nil, nil, nil
-	}
-	for _, r := range changes[0].replaced {
-		if !r.Empty {
-			warnings = append(warnings, fmt.Sprintf("%s gets the %s %s at %s; its present data stays in the %s %s",
-				r.New.Container, r.New.Kind(), r.New.Volume, r.New.Target, r.Old.Kind(), r.Old.Volume))
-		}
-	}
-	return changes[0].blocked(), warnings, nil
-}
-
-// findLeftVolumes is [CheckVolumes] for a push. It returns the reasons by node and module.
-func (in pushInputs) findLeftVolumes(ctx context.Context, q inventory.Queryer) (map[string]map[string]api.Blocked, error) {
-	if in.rollsBack {
-		return nil, nil
-	}
-	next := map[string]map[string]string{}
-	held := map[string]map[string]api.Blocked{}
-	for node, composed := range in.composed {
-		if composed != nil && !maps.Equal(composed.declaration.Modules, in.last[node].Modules) {
-			next[node] = composed.declaration.Modules
-		}
-	}
-	if len(next) == 0 {
-		return held, nil
-	}
-	changes, err := readVolumeChanges(ctx, q, in.last, next)
-	for _, c := range changes {
-		if reason := c.blocked(); reason != nil {
-			if held[c.node] == nil {
-				held[c.node] = map[string]api.Blocked{}
+// findLeftVolumes returns why the nodes' wanted manifests would leave data behind.
+func findLeftVolumes(ctx context.Context, q inventory.Queryer, nodes map[string]parts.Node) (map[plan.Replica]api.Blocked, error) {
+	next := map[plan.Replica]string{}
+	for name, node := range nodes {
+		for _, module := range node.Wanted.Modules() {
+			if manifest := node.Wanted.Manifest(module); manifest != node.Manifest(module) {
+				next[plan.Replica{Module: module, Node: name}] = manifest
 			}
-			held[c.node][c.module] = *reason
 		}
 	}
-	return held, err
+	changes, err := ReadVolumeChanges(ctx, q, nodes, next)
+	if err != nil {
+		return nil, err
+	}
+	held := map[plan.Replica]api.Blocked{}
+	for _, c := range changes {
+		if reason := c.Blocked(); reason != nil {
+			held[c.Replica] = *reason
+		}
+	}
+	return held, nil
 }

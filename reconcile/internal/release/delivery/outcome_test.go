@@ -6,6 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -25,7 +26,7 @@ func TestPushReportsOnlyItsOwnGeneration(t *testing.T) {
 		"same number, another hash": {schema.Report{Seen: 2, Applied: 2, AppliedHash: "other", Outcome: "applied"}, "waiting"},
 	} {
 		r := statusRow{Pushed: 2, PushedHash: "h", Report: &test.report}
-		f := nodeStatus{statusRow: r, hasReport: true, report: r.toStatus().report}
+		f := r.toStatus()
 		if push, done := f.pushStatus(2, f.received); push.State != test.want || done == (test.want == "waiting") {
 			t.Errorf("%s: state = %s, done = %t, want %s", name, push.State, done, test.want)
 		}
@@ -42,9 +43,14 @@ func TestFailureIsAttributedToItsModuleWhateverTheWording(t *testing.T) {
 		Resources: []schema.ResourceStatus{{ID: "db/run", Phase: "running"}, {ID: "web/run", Phase: "running", Message: "undone"}},
 		Inventory: map[string]json.RawMessage{schema.InventoryFailures: []byte(`{"resource":"web/run","rolledBack":["web/run"]}`)},
 	}
-	f := statusRow{
-		Pushed: 2, Report: &report, Running: map[string]string{"db": "1", "web": "1"}, PushedModules: map[string]string{"db": "2", "web": "2"},
-	}.toStatus()
+	f := statusRow{Name: "n1", Pushed: 2, Report: &report, PushedModules: map[string]string{"db": "2", "web": "2"}}.toStatus()
+	var err error
+	if f.node.Previous, err = parts.Split(schema.Declaration{Modules: map[string]string{"db": "1", "web": "1"}}, nil); err != nil {
+		t.Fatal(err)
+	}
+	if f.node.Set, err = parts.Split(schema.Declaration{Node: "n1", Modules: f.PushedModules}, nil); err != nil {
+		t.Fatal(err)
+	}
 	node := f.toAPINode(f.received)
 	if web, db := node.On("web"), node.On("db"); node.FailedResource != "web/run" || web.Outcome != api.NodeRolledBack || db.Running != "2" {
 		t.Errorf("node = %+v, want web/run failed, web rolled back and db updated", node)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
 
@@ -27,5 +28,17 @@ DELETE FROM mesh.deferred_pushes WHERE (node, reserved) IN (
 	if err != nil {
 		return false, fmt.Errorf("prune deferred pushes: %w", err)
 	}
+	_, err = tx.Exec(ctx, `
+DELETE FROM mesh.node_parts WHERE (node, kind, name) IN (
+  SELECT node, kind, name FROM mesh.node_parts WHERE coalesce(wanted, sent, previous) IS NULL AND generation = 0 FOR UPDATE SKIP LOCKED)`)
+	if err != nil {
+		return false, fmt.Errorf("prune the rows of removed parts: %w", err)
+	}
 	return max(pruned.RowsAffected(), pushes.RowsAffected()) == int64(limits.Batch), nil
+}
+
+// ForgetModule deletes the rows of a module that no node has any more. Its parts are left to [PruneParts].
+func ForgetModule(ctx context.Context, tx pgx.Tx, module string) error {
+	return store.Exec(ctx, tx, "forget what the nodes ran of module "+module, `
+DELETE FROM mesh.node_parts WHERE coalesce(wanted, sent) IS NULL AND (kind IN ('module', 'data') AND name = $1 OR kind = 'grant')`, module)
 }

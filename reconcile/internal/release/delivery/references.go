@@ -20,15 +20,20 @@ WITH standing AS (
       AND EXISTS (SELECT FROM mesh.reports r WHERE r.node = d.node AND r.epoch = d.epoch AND r.applied > d.generation)) AS removed
   FROM mesh.declarations d JOIN mesh.standing_declarations USING (node, epoch, generation)
 ), declared AS (
-  SELECT document FROM mesh.node_state
-  UNION ALL SELECT body FROM standing WHERE removed = '{}'
+  SELECT body AS document FROM standing WHERE removed = '{}'
   UNION ALL SELECT body || jsonb_build_object('modules', (body -> 'modules') - removed, 'resources', (
     SELECT jsonb_agg(resource) FROM jsonb_path_query(body, '$.resources[*]') AS resource WHERE split_part(resource ->> 'id', '/', 1) <> ALL (removed)))
   FROM standing WHERE removed <> '{}'
+), wanted AS (
+  SELECT kind, name, body FROM (SELECT DISTINCT kind, name, wanted FROM mesh.node_parts) w JOIN mesh.parts ON digest = wanted
+  UNION ALL SELECT '', '', document::text FROM mesh.node_state WHERE hash <> parts_hash
 )
 SELECT 'modules/' || key, value, 'declared', 'declared for a node or needed for rollback'
   FROM declared, jsonb_each_text(CASE jsonb_typeof(document -> 'modules') WHEN 'object' THEN document -> 'modules' END)
-UNION ALL SELECT '', document::text, 'declared', '' FROM declared`
+UNION ALL SELECT '', document::text, 'declared', '' FROM declared
+UNION ALL SELECT 'modules/' || name, body::json->>'manifest', 'declared', 'declared for a node or needed for rollback'
+  FROM wanted WHERE kind = 'module' AND body::json->>'manifest' IS NOT NULL
+UNION ALL SELECT '', body, 'declared', '' FROM wanted`
 
 // listRegistryReferences returns the registry content that nodes' declarations refer to. Registry cleanup
 // will not delete this content. The function implements [extension.Extension.References].

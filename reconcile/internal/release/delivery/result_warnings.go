@@ -8,6 +8,7 @@ import (
 	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/release/effects"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -41,10 +42,8 @@ FROM mesh.reports r WHERE node IN (SELECT jsonb_object_keys($1))`, since, vm.Inv
 		if push.State != api.NodeApplied {
 			continue
 		}
-		for _, resource := range decodeVMsWithoutAgent(facts[push.Node].NoAgent) {
-			push.Warnings = append(push.Warnings, unknownCloudInit(resource, push.Node, causeNoAgent))
-		}
-		if ignored := describeIgnoredSections(facts[push.Node].Sections); ignored != "" && push.Message == "" {
+		push.Warnings = append(push.Warnings, effects.NoAgentWarnings(push.Node, facts[push.Node].NoAgent)...)
+		if ignored := effects.DescribeIgnoredSections(facts[push.Node].Sections); ignored != "" && push.Message == "" {
 			push.Message = "warning: " + ignored
 		}
 	}

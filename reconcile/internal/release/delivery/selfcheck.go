@@ -14,6 +14,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/release/effects"
+	"github.com/mesh-control/mesh/schema"
 )
 
 func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.Finding, error) {
@@ -46,10 +49,10 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 				Check: "node.clock", Severity: extension.SeverityWarning, Message: "node " + f.Name + ": " + skew, Fix: reasons.Nodes.Remedy(ClockSkew),
 			})
 		}
-		if ignored := describeIgnoredSections(f.PushedSections); ignored != "" {
+		if ignored := effects.DescribeIgnoredSections(f.PushedSections); ignored != "" {
 			findings = append(findings, api.Finding{
 				Check: "delivery.ignored", Severity: extension.SeverityWarning, Message: "node " + f.Name + ": " + ignored,
-				Fix: reasons.Nodes.Remedy(SectionIgnored),
+				Fix: reasons.Nodes.Remedy(effects.SectionIgnored),
 			})
 		}
 		findings = append(findings, f.pressureFindings()...)
@@ -72,10 +75,10 @@ func (d *Delivery) selfCheck(ctx context.Context, c *extension.Context) ([]api.F
 			findings = append(findings, silent)
 		case api.NodeFailed, api.NodeRefused, api.NodeRolledBack:
 			fix := "mesh node show " + f.Name
-			if module := f.failures.Module(); f.PushedModules[module] != "" && !f.cannotSave(f.Pushed) {
+			if module := f.node.Failures().Module(); f.PushedModules[module] != "" && !f.node.CannotSave(f.Pushed) {
 				fix = "mesh why " + module + " " + f.Name
 			}
-			outcome, cause := f.generationOutcome(f.Pushed)
+			outcome, cause := f.node.PushOutcome(f.Pushed)
 			findings = append(findings, api.Finding{
 				Check: "delivery.outcome", Event: "release.failed", Severity: extension.SeverityError, Fix: fix,
 				Message: "node " + f.Name + ": last apply " + outcome + ": " + cause,
@@ -134,4 +137,34 @@ func (f nodeStatus) connectionFindings() (findings []api.Finding) {
 		}
 	}
 	return findings
+}
+
+// findCiphertext returns a finding for each module that runs with ciphertext. Declarations are large, so it reads only one for
+// each pushed manifest.
+func findCiphertext(ctx context.Context, q inventory.Queryer, statuses []nodeStatus) (findings []api.Finding, _ error) {
+	nodeByManifest := map[string]string{}
+	for _, status := range statuses {
+		for _, digest := range status.PushedModules {
+			nodeByManifest[digest] = status.Name
+		}
+	}
+	nodes := slices.Compact(slices.Sorted(maps.Values(nodeByManifest)))
+	pushed, err := ReadPushedBriefly(ctx, q, nodes)
+	if err != nil {
+		return nil, err
+	}
+	reported := map[string]bool{}
+	for _, node := range nodes {
+		for _, module := range effects.ModulesWithCiphertext(&schema.Declaration{Resources: pushed[node].Resources()}) {
+			if reported[module] {
+				continue
+			}
+			reported[module] = true
+			warning := effects.CiphertextWarning(module, node)
+			findings = append(findings, api.Finding{
+				Check: "delivery.ciphertext", Severity: extension.SeverityWarning, Message: warning.Message, Fix: warning.Remedy,
+			})
+		}
+	}
+	return findings, nil
 }

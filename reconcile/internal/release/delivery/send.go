@@ -2,202 +2,247 @@ package delivery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/pki"
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/internal/work"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/hostnames"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
+	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Pushed is a node's last pushed state, and how the node has responded.
-type Pushed struct {
-	splice.State               // empty if nothing was ever pushed
-	Report       schema.Report // zero if the node has never reported
-	Suspended    string        // who suspended pushes, when and why
-	// Restored is set if the mesh was restored from a backup since the node's last push. The node may run something newer.
-	Restored bool
-}
+// ErrChanged means that a node no longer has the part that a change expects. The caller must read the node again.
+var ErrChanged = errors.New("the node was sent another change meanwhile")
 
-// declaration returns the last pushed declaration, or nil if there is none.
-func (p Pushed) declaration() *schema.Declaration {
-	if p.Generation == 0 {
-		return nil
-	}
-	return &p.Declaration
-}
-
-// Outcome returns the result of the last push for one module, as [schema.Report.ModuleOutcome] does.
-func (p Pushed) Outcome(module string) (outcome, cause string) {
-	return p.Report.ModuleOutcome(module, p.Generation)
-}
-
-// Update describes a change to a node's last pushed state.
-type Update struct {
-	Node string
-	By   string
-	// Edit returns the new state. Order is a composed state that determines where added modules go.
-	Edit  func(Pushed) (splice.State, error)
-	Order splice.State
-	// Retry lists the modules that the host should try again if it has failed to apply them.
-	Retry []string
-	// Trials has the modules whose new version the host should compare with the previous one.
-	Trials map[string]schema.Trial
-	// Release is the ID of the release that makes the change.
-	Release int64
+// Origin describes who sends a declaration.
+type Origin struct {
+	By      string
+	Release int64 // 0 if there is none
 	// Partners lists the modules between which the same push passes host names.
 	Partners hostnames.Partners
+	// Installer is set if the caller hands the declaration to the host itself, while no controller runs. It always gets a new
+	// generation, also for a suspended node.
+	Installer bool
 }
 
-// Send edits and pushes a node's last pushed state under the node's lock, so that concurrent updates lose nothing.
-// It returns the generation that contains the edit, which is the current one if nothing changed.
-func (d *Delivery) Send(ctx context.Context, c *extension.Context, tx pgx.Tx, update Update) (int64, error) {
-	sent, err := d.SendAll(ctx, c, tx, []Update{update}, nil)
-	return sent[update.Node].Generation, err
+// Update describes the changes of one node.
+type Update struct {
+	Node    string
+	Changes []parts.Change
+	// Order determines where added modules go, if the node's wanted parts lack them.
+	Order parts.Set
+	// Retry lists the modules that the host should try again if it has failed to apply them. RetryAll does not ask for a failure.
+	Retry    []string
+	RetryAll bool
+	// Trials has the modules whose new version the host should compare with the previous one.
+	Trials map[string]schema.Trial
+	// Whole is set if an operator pushes the node's whole desired state, and then watches the generation.
+	Whole bool
 }
 
-// SendAll is like [Delivery.Send] for one release's updates of different nodes, and returns their new states. It ignores
-// its last argument.
-func (d *Delivery) SendAll(ctx context.Context, c *extension.Context, tx pgx.Tx, updates []Update, _ map[string]Pushed) (map[string]Pushed, error) {
+// UpdateTo returns the update that takes a node from what it was last sent to next.
+func UpdateTo(last parts.Node, next parts.Set) Update {
+	return Update{Node: last.Node, Changes: parts.Diff(last.Set, next), Order: next}
+}
+
+// Send is the only way to a node. It locks the nodes, applies the updates to what they were last sent, and then joins, signs and
+// stores their declarations, which a reconciler publishes. It returns the nodes. One keeps its generation if nothing has changed.
+func (d *Delivery) Send(
+	ctx context.Context, c *extension.Context, tx pgx.Tx, origin Origin, updates ...Update,
+) (map[string]parts.Node, error) {
 	if len(updates) == 0 {
 		return nil, nil
 	}
-	nodes := make([]string, len(updates))
-	for i, update := range updates {
-		nodes[i] = update.Node
-	}
-	composed, err := readComposedStates(ctx, tx, nodes, true)
+	all, err := lockOutgoing(ctx, tx, origin, updates)
 	if err != nil {
 		return nil, err
 	}
-	current, err := ReadPushedToAll(ctx, tx, nodes)
+	err = work.InParallel(runtime.GOMAXPROCS(0), len(all), func(i int) error { return d.sign(&all[i], origin) })
 	if err != nil {
 		return nil, err
 	}
-	all := make([]outgoing, len(updates))
-	for i, update := range updates {
-		last, exists := current[update.Node]
-		switch {
-		case !exists:
-			return nil, api.NoNode(update.Node)
-		case composed[update.Node] == nil:
-			return nil, fmt.Errorf("no declaration has been composed yet for node %s", update.Node)
-		case last.Suspended != "":
-			return nil, &api.Error{Code: api.CodeBlocked, Message: update.Node + " is " + last.Suspended, Remedy: "mesh node resume " + update.Node}
-		}
-		all[i] = outgoing{last: last, retry: update.Retry, trials: update.Trials}
-		if all[i].next, err = update.Edit(last); err != nil {
-			return nil, err
+	sent := make(map[string]parts.Node, len(all))
+	var events []extension.Event
+	for _, o := range all {
+		sent[o.Node] = o.next
+		if o.body != nil {
+			events = append(events, extension.Event{
+				Type: "node.pushed", Subject: extension.Resource{Type: "node", ID: o.Node},
+				Data: map[string]any{"generation": o.next.Generation, "hash": o.next.Hash, "by": origin.By},
+			})
 		}
 	}
-	err = inParallel(len(all), func(i int) (err error) {
-		wanted := composed[nodes[i]].state()
-		all[i].next, err = all[i].next.WithDependencies(wanted).Arranged(wanted, updates[i].Order)
-		return err
-	})
-	if err != nil {
+	if err := record(ctx, tx, origin, all...); err != nil {
 		return nil, err
 	}
-	return d.signAndDeliver(ctx, c, tx, updates[0], all)
-}
-
-// signAndDeliver stores the new generations on behalf of update, schedules the delivery of all, and returns the nodes' states.
-// The caller must hold the nodes' locks.
-func (d *Delivery) signAndDeliver(ctx context.Context, c *extension.Context, tx pgx.Tx, update Update, all []outgoing) (map[string]Pushed, error) {
-	states := make([]Pushed, len(all))
-	for i, o := range all {
-		states[i] = o.last
+	if origin.Installer {
+		return sent, nil
 	}
-	progress, err := readProgress(ctx, tx, states, update.Release)
-	if err != nil {
-		return nil, err
-	}
-	records := make([]*pushRecord, len(all))
-	err = inParallel(len(all), func(i int) (err error) {
-		states[i], records[i], err = d.signIfNeeded(all[i], progress[i])
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	sent := make(map[string]Pushed, len(all))
-	for i, r := range records {
-		sent[states[i].Node] = states[i]
-		if r == nil {
-			continue
-		}
-		if err := r.store(ctx, tx, states[i].Declaration, update); err != nil {
-			return nil, err
-		}
-		err := c.Events.Publish(ctx, tx, extension.Event{
-			Type: "node.pushed", Subject: extension.Resource{Type: "node", ID: r.node},
-			Data: map[string]any{"generation": r.generation, "hash": r.hash, "by": update.By},
-		})
-		if err != nil {
+	for _, event := range events {
+		if err := c.Events.Publish(ctx, tx, event); err != nil {
 			return nil, err
 		}
 	}
 	return sent, c.Work.EnqueueMany(ctx, tx, workDeliver, slices.Sorted(maps.Keys(sent)))
 }
 
-// outgoing is a state that is being sent to a node.
+// outgoing is an update that is being sent.
 type outgoing struct {
-	last  Pushed
-	next  splice.State
-	retry []string // see [Update.Retry]
-	// trials are those of [Update.Trials].
-	trials map[string]schema.Trial
-	whole  bool // an operator pushes the node's whole desired state
+	Update
+	progress   nodeProgress
+	last, next parts.Node
+	signed     schema.Declaration
+	body       []byte // of signed; nil if delivering the last declaration again is enough
 }
 
-// signIfNeeded signs and encodes o.next as a new generation. It returns no record if delivering the last one again is enough.
-func (d *Delivery) signIfNeeded(o outgoing, progress nodeProgress) (Pushed, *pushRecord, error) {
-	last, next := o.last, o.next
-	retry := slices.DeleteFunc(slices.Clone(o.retry), func(module string) bool {
+// LockNodes locks the nodes in name order, which blocks their compositions and pushes until the transaction ends.
+func LockNodes(ctx context.Context, tx pgx.Tx, nodes ...string) error {
+	return work.QueueExec(ctx, tx, "lock the nodes' declarations",
+		`SELECT FROM mesh.node_state WHERE node = ANY($1) ORDER BY node COLLATE "C" FOR UPDATE`, nodes)
+}
+
+// lockOutgoing locks and reads the nodes.
+func lockOutgoing(ctx context.Context, tx pgx.Tx, origin Origin, updates []Update) ([]outgoing, error) {
+	names := make([]string, len(updates))
+	for i, update := range updates {
+		names[i] = update.Node
+	}
+	if err := LockNodes(ctx, tx, names...); err != nil {
+		return nil, err
+	}
+	if err := CatchUp(ctx, tx); err != nil {
+		return nil, err
+	}
+	nodes, err := ReadPushedBriefly(ctx, tx, names)
+	if err != nil {
+		return nil, err
+	}
+	progress, err := readProgress(ctx, tx, names, origin.Release)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]outgoing, len(updates))
+	for i, update := range updates {
+		last := nodes[update.Node]
+		switch {
+		case !last.Exists():
+			return nil, api.NoNode(update.Node)
+		case last.WantedHash == "":
+			return nil, fmt.Errorf("no declaration has been composed yet for node %s", update.Node)
+		case last.Suspended != "" && !origin.Installer:
+			return nil, SuspendedError(last)
+		}
+		all[i] = outgoing{Update: update, progress: progress[i], last: last, next: last}
+	}
+	return all, nil
+}
+
+// SuspendedError refuses a change of a node to which pushes are suspended.
+func SuspendedError(n parts.Node) error {
+	return &api.Error{Code: api.CodeBlocked, Message: n.Node + " is " + n.Suspended, Remedy: "mesh node resume " + n.Node}
+}
+
+// sign completes o, unless it needs no new generation.
+func (d *Delivery) sign(o *outgoing, origin Origin) error {
+	last := o.last
+	next, ok := last.Apply(o.Changes)
+	if !ok {
+		return fmt.Errorf("send a declaration to node %s: %w", o.Node, ErrChanged)
+	}
+	next = next.Arranged(last.Wanted, o.Order)
+	joined := next.Join()
+	retry := slices.DeleteFunc(slices.Clone(o.Retry), func(module string) bool {
 		outcome, _ := last.Outcome(module)
 		return !api.ApplyFailed(outcome) || !next.Has(module)
 	})
-	retryable := progress.Failed && last.Report.Outcome != api.NodeRolledBack
-	renumber := o.whole && progress.Abandoned
-	if last.Hash == next.Hash && !last.Restored && !retryable && !renumber && len(retry) == 0 && progress.Seen <= last.Generation {
-		return last, nil, nil
+	retryable := o.progress.Failed && last.Report.Outcome != api.NodeRolledBack
+	renumber := (o.Whole && o.progress.Abandoned) || o.progress.Seen > last.Generation || last.Restored || origin.Installer
+	if last.Hash == joined.Hash && !retryable && !renumber && len(retry) == 0 {
+		return nil
 	}
-	next.Generation, next.Retries, next.Signature = progress.Next, nil, nil
-	next.SetRetries(last.Retries, retry...)
-	next.Trials = o.nextTrials(next.Generation)
-	signed, err := Sign(d.config.Key, d.config.Epoch, next.Declaration, next.Generation)
-	if err != nil {
-		return last, nil, err
+	joined.Epoch = d.config.Epoch
+	joined.Generation = o.progress.Next
+	joined.Trials = o.nextTrials(next)
+	if !o.RetryAll {
+		joined.SetRetries(o.progress.Retries, retry...)
 	}
-	next.Declaration = signed
-	record, err := newPushRecord(signed, next.Assignments)
-	return Pushed{State: next, Report: last.Report}, record, err
+	joined.Signature = pki.SignCanonicalDeclaration(d.config.Key, joined.Canonical())
+	o.signed = joined.Declaration
+	o.body = joined.Canonical()
+	o.next = last.AfterSending(next, joined.Epoch, joined.Generation, retry)
+	o.next.Hash = joined.Hash
+	return nil
 }
 
 // nextTrials returns the new trials, and the earlier ones of unchanged modules that the host may not have applied yet.
-func (o outgoing) nextTrials(generation int64) map[string]schema.Trial {
+func (o outgoing) nextTrials(next parts.Set) map[string]schema.Trial {
 	trials := map[string]schema.Trial{}
-	for module, trial := range o.last.Trials {
-		outcome, _ := o.last.Report.ModuleOutcome(module, trial.Generation)
-		if outcome != api.NodeApplied && !slices.Contains(o.retry, module) && splice.SameModule(o.last.State, o.next, module) {
+	for module, trial := range o.progress.Trials {
+		outcome, _ := o.last.OutcomeIn(module, trial.Generation)
+		if outcome != api.NodeApplied && !slices.Contains(o.Retry, module) && parts.SameModule(o.last.Set, next, module) {
 			trials[module] = trial
 		}
 	}
-	for module, trial := range o.trials {
-		trial.Generation = generation
+	for module, trial := range o.Trials {
+		trial.Generation = o.progress.Next
 		trials[module] = trial
 	}
 	return trials
 }
 
-// nodeProgress determines the generation of a node's next push.
+// record makes each signed declaration its node's latest push. Most writes are queued, so many nodes need few round trips.
+func record(ctx context.Context, tx pgx.Tx, origin Origin, all ...outgoing) error {
+	var before, after []parts.Node
+	for _, o := range all {
+		if o.body == nil {
+			continue
+		}
+		if err := o.log(ctx, tx, origin); err != nil {
+			return err
+		}
+		before = append(before, o.last)
+		after = append(after, o.next)
+	}
+	if after == nil {
+		return nil
+	}
+	return writeSent(ctx, tx, before, after)
+}
+
+// log adds the declaration to the node's signed log, which is also its outbox.
+func (o outgoing) log(ctx context.Context, tx pgx.Tx, origin Origin) error {
+	assignments := o.next.Assignments()
+	inputs, err := hashAssignments(o.signed.Modules, assignments)
+	if err != nil {
+		return fmt.Errorf("encode the assignments on node %s: %w", o.Node, err)
+	}
+	err = work.QueueExec(ctx, tx, "store signed declaration for node "+o.Node, `
+WITH latest AS (
+  UPDATE mesh.node_state SET pushed = $3, parts_pushed = $3, pushed_hash = $4, pushed_at = mesh.mesh_now(), pushed_by = $6 WHERE node = $1)
+INSERT INTO mesh.declarations (node, epoch, generation, hash, body, pushed_by, assignments, wanted, release)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0))`,
+		o.Node, o.signed.Epoch, o.signed.Generation, o.signed.Hash, o.body, origin.By, assignments, inputs, origin.Release)
+	if err != nil {
+		return err
+	}
+	if err := inventory.RecordRoutesOfPartners(ctx, tx, o.signed, origin.Partners); err != nil {
+		return err
+	}
+	return secrets.RecordPush(ctx, tx, o.signed)
+}
+
+// nodeProgress determines the generation of a node's next push, and what that carries over.
 type nodeProgress struct {
 	// Seen is the newest generation that the host has received. It can be ahead of the controller's count if the node
 	// was removed and joined again.
@@ -209,20 +254,22 @@ type nodeProgress struct {
 	Abandoned bool
 	// Next is above all generations that were pushed, reported, or reserved for another release.
 	Next int64
+	// Retries and Trials are those of the last push.
+	Retries map[string]int64
+	Trials  map[string]schema.Trial
 }
 
-// readProgress returns the progress of the nodes that received the given pushes, in the same order.
-func readProgress(ctx context.Context, q inventory.Queryer, last []Pushed, release int64) ([]nodeProgress, error) {
-	nodes, generations, hashes := make([]string, len(last)), make([]int64, len(last)), make([]string, len(last))
-	for i, p := range last {
-		nodes[i], generations[i], hashes[i] = p.Node, p.Generation, p.Hash
-	}
+// readProgress returns the progress of the nodes, in the same order.
+func readProgress(ctx context.Context, q inventory.Queryer, nodes []string, release int64) ([]nodeProgress, error) {
 	return store.Rows(ctx, q, pgx.RowToStructByPos[nodeProgress], "choose the nodes' next generations", `
 SELECT coalesce(r.seen, 0),
   coalesce(r.seen = l.generation AND r.outcome IN ('failed', 'rolled-back') OR (r.body->>'refused')::bigint = l.generation
     OR r.applied = l.generation AND r.applied_hash NOT IN ('', l.hash), false),
-  EXISTS (SELECT FROM mesh.deferred_pushes WHERE node = l.node AND reserved = l.generation AND (sent = 0 OR failure IS NOT NULL)),
-  1 + greatest(s.pushed, r.seen, (SELECT max(reserved) FROM mesh.deferred_pushes WHERE node = l.node AND release <> $4))
-FROM unnest($1::text[], $2::bigint[], $3::text[]) WITH ORDINALITY AS l (node, generation, hash, position)
-LEFT JOIN mesh.node_state s USING (node) LEFT JOIN mesh.reports r USING (node) ORDER BY position`, nodes, generations, hashes, release)
+  EXISTS (SELECT FROM mesh.deferred_pushes WHERE node = n.node AND reserved = l.generation AND (sent = 0 OR failure IS NOT NULL)),
+  1 + greatest(0, s.pushed, r.seen, (SELECT max(reserved) FROM mesh.deferred_pushes WHERE node = n.node AND release <> $2)),
+  l.body->'retries', l.body->'trials'
+FROM unnest($1::text[]) WITH ORDINALITY AS n (node, position) LEFT JOIN mesh.node_state s USING (node) LEFT JOIN mesh.reports r USING (node)
+LEFT JOIN LATERAL (
+  SELECT generation, hash, body FROM mesh.declarations WHERE node = n.node ORDER BY epoch DESC, generation DESC LIMIT 1) l ON true
+ORDER BY position`, nodes, release)
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/release/effects"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -26,9 +28,14 @@ const (
 	Cloned             = "Cloned"
 	ClockSkew          = "ClockSkew"
 	Suspended          = "Suspended"
-	Cordoned           = "Cordoned"       // informational; does not mean that the node needs a push
-	SectionIgnored     = "SectionIgnored" // a warning; does not make the node behind
-	PlainNetwork       = "PlainNetwork"   // informational; does not make the node behind
+	Cordoned           = "Cordoned"     // informational; does not mean that the node needs a push
+	PlainNetwork       = "PlainNetwork" // informational; does not make the node behind
+)
+
+// Reason codes for a module that is held back, which clients handle.
+const (
+	RolledBack      = plan.RolledBack
+	NewerThanBackup = plan.NewerThanBackup
 )
 
 // maxSkew is the tolerated difference between a node's clock and the controller's.
@@ -123,7 +130,7 @@ func sortedKeyUnion(a, b map[string]string) []string {
 // overallState summarises the node's status as a value of [api.Node.State]. If several states apply, the
 // first case below wins.
 func (f nodeStatus) overallState(now time.Time) string {
-	outcome, _ := f.generationOutcome(f.Pushed)
+	outcome, _ := f.node.PushOutcome(f.Pushed)
 	switch {
 	case f.Clones != nil:
 		return api.NodeCloned
@@ -174,8 +181,8 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	if skew := f.describeClockSkew(); f.hasReport && skew != "" {
 		node.Reasons = append(node.Reasons, api.Reason{Code: ClockSkew, Message: skew})
 	}
-	if ignored := describeIgnoredSections(f.PushedSections); ignored != "" {
-		node.Reasons = append(node.Reasons, api.Reason{Code: SectionIgnored, Message: ignored})
+	if ignored := effects.DescribeIgnoredSections(f.PushedSections); ignored != "" {
+		node.Reasons = append(node.Reasons, api.Reason{Code: effects.SectionIgnored, Message: ignored})
 	}
 	if f.HostOutdated {
 		refusal := compose.HostOutdatedError(f.Name)
@@ -188,8 +195,8 @@ func (f nodeStatus) toAPINode(now time.Time) api.Node {
 	}
 	if f.hasReport {
 		node.Applied, node.LastReport, node.Outcome, node.Cause = f.report.Applied, f.received, f.report.Outcome, f.report.Cause
-		node.FailedResource = f.failures.Resource
-		if outcome, cause := f.generationOutcome(f.Pushed); (outcome == "" && f.Pushed > 0) || f.cannotSave(f.Pushed) {
+		node.FailedResource = f.node.Failures().Resource
+		if outcome, cause := f.node.PushOutcome(f.Pushed); (outcome == "" && f.Pushed > 0) || f.node.CannotSave(f.Pushed) {
 			node.Outcome, node.Cause, node.FailedResource = outcome, cause, "" // the report's own outcome is of an earlier push
 		}
 		node.Host = f.report.Agent.Version
@@ -213,12 +220,7 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 	for _, b := range f.Blocked {
 		blocked[b.Module] = append(blocked[b.Module], b)
 	}
-	releases, running := f.moduleApplyStates(), map[string]string{}
-	for name, r := range releases {
-		if r.running != "" {
-			running[name] = r.running
-		}
-	}
+	running := f.runningManifests()
 	names := sortedKeyUnion(running, f.Composed)
 	for name := range blocked {
 		if !slices.Contains(names, name) {
@@ -231,13 +233,16 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 	for _, name := range names {
 		module := api.NodeModule{
 			Module: name, Running: running[name], Told: f.PushedModules[name], Declared: f.Composed[name],
-			Blocked: blocked[name], Cause: f.moduleFailureCause(name),
+			Blocked: blocked[name], Cause: f.node.FailureCause(name),
 		}
-		module.Outcome, module.Partial = releases[name].outcome, releases[name].partial
+		if !f.node.HasAppliedLastPush() {
+			module.Outcome = f.unappliedOutcome(name)
+			module.Partial = f.node.Partial(name)
+		}
 		if module.Outcome == api.NodePushed || module.Outcome == api.NodeRefused {
 			module.Cause = "" // the reported failure predates the last push
-		} else if module.Outcome != "" && f.cannotSave(f.Pushed) {
-			module.Cause = f.unsaved.Cause
+		} else if module.Outcome != "" && f.node.CannotSave(f.Pushed) {
+			module.Cause = f.report.Unsaved().Cause
 		}
 		if pin, ok := f.Pins[name]; ok {
 			module.Pin = &pin
@@ -262,21 +267,36 @@ func (f nodeStatus) moduleStatuses() []api.NodeModule {
 	return out
 }
 
-// moduleFailureCause returns the error that the host reported for one of the module's resources, or "" if
-// there is none. It prefers the resource that caused the node's failure. It does not return report.Cause,
-// which may be about another module.
-func (f nodeStatus) moduleFailureCause(module string) string {
-	if blamed := f.failures.Blame(f.report.Resources, module); blamed.ID != "" {
-		return blamed.ID + ": " + blamed.Message
+// runningManifests returns the digest of each module's manifest that the node has last applied completely.
+func (f nodeStatus) runningManifests() map[string]string {
+	if f.node.HasAppliedLastPush() {
+		return f.PushedModules
 	}
-	return ""
+	running := map[string]string{}
+	for _, module := range f.node.KnownModules() {
+		if manifest := f.node.Running(module).Reported; manifest != "" {
+			running[module] = manifest
+		}
+	}
+	return running
+}
+
+// unappliedOutcome returns [api.NodeModule.Outcome].
+func (f nodeStatus) unappliedOutcome(module string) string {
+	switch r := f.node.Running(module); {
+	case !r.Unapplied && r.Reported == f.node.Manifest(module), !f.node.Has(module) && r.Reported == "":
+		return ""
+	case api.ApplyFailed(r.Outcome):
+		return r.Outcome
+	}
+	return api.NodePushed
 }
 
 func (f nodeStatus) isModuleFailing(module string) bool {
 	for _, resource := range f.report.Resources {
 		// Ignore rolled-back files and archives: hosts report them as failed, although the restored version
 		// works.
-		restored := f.failures.IsRolledBack(resource.ID) && resource.Type != schema.TypeContainer && resource.Type != schema.TypeService
+		restored := f.node.Failures().IsRolledBack(resource.ID) && resource.Type != schema.TypeContainer && resource.Type != schema.TypeService
 		if schema.ModuleOf(resource.ID) == module && resource.Failing() && !restored {
 			return true
 		}

@@ -39,9 +39,10 @@ func TestReportFromEarlierEpochIsIgnored(t *testing.T) {
 	for epoch, want := range map[int64]string{1: api.NodePushed, 2: api.NodeApplied} {
 		r := statusRow{
 			Pushed: 3, PushedHash: "sha256:1", Hash: "sha256:1", PushedEpoch: 2,
-			Report: &schema.Report{Epoch: epoch, Seen: 3, Applied: 3, Outcome: api.NodeApplied, Agent: schema.Agent{Clock: now}},
+			Report:     &schema.Report{Epoch: epoch, Seen: 3, Applied: 3, Outcome: api.NodeApplied, Agent: schema.Agent{Clock: now}},
+			ReceivedAt: &now,
 		}
-		f := nodeStatus{statusRow: r, hasReport: true, received: now, report: r.toStatus().report}
+		f := r.toStatus()
 		if push, done := f.pushStatus(3, now); f.overallState(now) != want || done != (want == api.NodeApplied) {
 			t.Errorf("report from epoch %d: state = %s, want %s; push done = %t, push state = %s", epoch, f.overallState(now), want, done, push.State)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/storedreport"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -23,13 +24,14 @@ type nodeStatus struct {
 	suspended string // who suspended the node, when and why; empty if not suspended
 	hasReport bool   // if false, report is empty
 	report    schema.Report
-	failures  schema.Failures           // of report
-	unsaved   schema.UnsavedDeclaration // of report
 	received  time.Time
+	// node has the report too. [addPendingChanges] adds its parts if it is behind, and sets the next two fields.
+	node         parts.Node
+	Composed     map[string]string // the wanted manifest of each module
+	Reconfigured []string          // see [ObservedNode.Reconfigured]
 }
 
 // statusRow holds one node's status as read by [readNodeStatuses]; its field names match the query's columns.
-// The Composed, PushedModules and Running fields map module names to manifest digests.
 type statusRow struct {
 	Name          string
 	Address       string
@@ -42,7 +44,6 @@ type statusRow struct {
 	Clones        []api.Machine // set if several machines report as this node
 
 	Hash       string // hash of the composed declaration; empty if never composed
-	Composed   map[string]string
 	Blocked    []api.Blocked
 	Pins       map[string]api.Pin
 	ComposedAt *time.Time
@@ -51,18 +52,14 @@ type statusRow struct {
 	PushedHash     string
 	PushedBy       string
 	PushedAt       *time.Time
-	PushedModules  map[string]string  // modules in the last pushed declaration
+	PushedModules  map[string]string  // the manifest of each module in the last pushed declaration
 	PushedSections schema.Declaration // the last pushed declaration without its modules, resources and host.config
 	PushedEpoch    int64              // epoch of the generation last pushed
 
 	Report           *schema.Report
 	ReceivedAt       *time.Time
 	AppliedAt        *time.Time
-	ClockOffsetSince *time.Time        // since when the reports' timestamps have had the same offset from their arrival
-	Running          map[string]string // modules in the last applied declaration
-	Changed          []string          // IDs of the resources that differ between the last applied and last pushed generations
-	Unchanged        []string          // see [Unchanged]; set only if Changed may include changes that the node has applied
-	Reconfigured     []string          // see [ObservedNode.Reconfigured]; it may have too many until [addPendingChanges]
+	ClockOffsetSince *time.Time // since when the reports' timestamps have had the same offset from their arrival
 
 	SuspendedBy     string // empty if not suspended
 	SuspendedAt     *time.Time
@@ -98,7 +95,7 @@ SELECT n.name, n.address, n.public_address, n.remote, n.labels, n.capabilities, 
   coalesce(n.protocol < $6, false) AS host_outdated,
   NOT n.capabilities @> ARRAY[$2::text] AND EXISTS (SELECT FROM mesh.assignments a WHERE a.node = n.name AND a.module = ANY(ARRAY(
     SELECT module FROM mesh.placed_manifests, jsonb_array_elements(document->'provides') p WHERE p->>'name' = $3))) AS lacks_tunnel,
-  coalesce(s.hash, '') AS hash, nullif(coalesce(s.document->'modules', '{}'), t.modules) AS composed,
+  coalesce(s.hash, '') AS hash,
   coalesce(s.blocked, '[]') AS blocked, s.composed_at,
   `+pinsSQL+` AS pins,
   coalesce(s.pushed, 0) AS pushed, coalesce(s.pushed_hash, '') AS pushed_hash, coalesce(s.pushed_by, '') AS pushed_by, s.pushed_at,
@@ -106,35 +103,20 @@ SELECT n.name, n.address, n.public_address, n.remote, n.labels, n.capabilities, 
   coalesce((t.body - '{modules,resources}'::text[]) #- '{host,config}', '{}') AS pushed_sections,
   coalesce(jsonb_set(r.body, '{inventory}', nullif(r.body->'inventory', 'null') - $5::text[]), r.body) AS report,
   r.received_at, r.applied_at, r.clock_offset_since,
-  nullif(coalesce(CASE WHEN ran.hash = t.hash THEN t.modules ELSE ran.body->'modules' END, '{}'), t.modules) AS running,
-  CASE WHEN t.hash IS DISTINCT FROM ran.hash THEN ARRAY(
-    SELECT coalesce(sent->>'id', running->>'id') FROM jsonb_array_elements(t.body->'resources') sent
-    FULL JOIN jsonb_array_elements(ran.body->'resources') running ON sent->>'id' = running->>'id'
-    WHERE sent IS DISTINCT FROM running AND (sent ? 'id' OR running ? 'id')) END AS changed,
-  CASE WHEN r.applied <> r.seen THEN `+unchangedSQL+` END AS unchanged,
-  `+mayBeReconfiguredSQL+` AS reconfigured,
   coalesce(x.suspended_by, '') AS suspended_by, x.suspended_at, coalesce(x.reason, '') AS suspended_reason,
   coalesce(c.cordoned_by, '') AS cordoned_by, c.cordoned_at, coalesce(c.reason, '') AS cordoned_reason
 FROM mesh.nodes n LEFT JOIN mesh.node_state s ON s.node = n.name LEFT JOIN mesh.reports r ON r.node = n.name
-LEFT JOIN LATERAL (SELECT d.epoch, d.hash, d.body, d.body->'modules' AS modules FROM mesh.declarations d
+LEFT JOIN LATERAL (SELECT d.epoch, d.body, d.body->'modules' AS modules FROM mesh.declarations d
   WHERE d.node = n.name ORDER BY d.epoch DESC, d.generation DESC LIMIT 1) t ON true
-LEFT JOIN mesh.declarations ran ON ran.node = n.name AND ran.epoch = r.epoch AND ran.generation = r.applied AND r.applied_hash IN ('', ran.hash)
 LEFT JOIN mesh.suspended_nodes x ON x.node = n.name LEFT JOIN mesh.cordoned_nodes c ON c.node = n.name
 WHERE ($1::text[] IS NULL OR n.name = ANY($1)) AND ($4::text[] IS NULL OR n.name IN (SELECT node FROM mesh.assignments WHERE module = ANY($4))
-  OR ran.body->'modules' ?| $4 OR r.applied <> s.pushed AND (t.modules ?| $4 OR r.body->'inventory'->'releases' ?| $4))
+  OR t.modules ?| $4 OR r.applied <> s.pushed AND (r.body->'inventory'->'releases' ?| $4
+    OR n.name IN (SELECT node FROM mesh.node_parts WHERE kind = 'module' AND name = ANY($4) AND previous IS NOT NULL)))
 ORDER BY n.name`, names, schema.CapabilityTunnel, compose.PrivateNetwork, modules, skipInventory, schema.Protocol)
 }
 
-// scanNodeStatus fills in the lists of modules that the query leaves NULL because they equal the pushed one. They are
-// large, and rarely all differ.
 func scanNodeStatus(row pgx.CollectableRow) (nodeStatus, error) {
 	r, err := pgx.RowToStructByName[statusRow](row)
-	if r.Composed == nil {
-		r.Composed = r.PushedModules
-	}
-	if r.Running == nil {
-		r.Running = r.PushedModules
-	}
 	return r.toStatus(), err
 }
 
@@ -142,8 +124,9 @@ func (r statusRow) toStatus() nodeStatus {
 	f := nodeStatus{statusRow: r, suspended: inventory.FormatRestriction("suspended", r.SuspendedBy, timeOrZero(r.SuspendedAt), r.SuspendedReason)}
 	if r.Report != nil {
 		f.hasReport, f.report, f.received = true, storedreport.WithoutStaleResults(*r.Report, r.PushedEpoch, r.Pushed, r.PushedHash), timeOrZero(r.ReceivedAt)
-		f.failures, f.unsaved = f.report.Failures(), f.report.Unsaved()
 	}
+	f.node = parts.Node{Node: r.Name, Epoch: r.PushedEpoch, Generation: r.Pushed}.WithReport(f.report)
+	f.Composed = r.PushedModules
 	return f
 }
 

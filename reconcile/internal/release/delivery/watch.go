@@ -132,7 +132,7 @@ func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, b
 	if f.hasReport {
 		push.LastReport = f.received
 	}
-	outcome, cause := f.generationOutcome(generation)
+	outcome, cause := f.node.PushOutcome(generation)
 	switch {
 	case f.Clones != nil:
 		push.Message = f.duplicateNodeIdentityMessage() + "; delivery is paused: " + f.remedyForClonedNode()
@@ -142,10 +142,10 @@ func (f nodeStatus) pushStatus(generation int64, now time.Time) (api.NodePush, b
 		return push, true
 	case outcome != "":
 		push.State, push.Message = outcome, cause
-		if f.cannotSave(generation) {
-			push.Fault = f.unsaved.Fault
+		if f.node.CannotSave(generation) {
+			push.Fault = f.report.Unsaved().Fault
 		} else if api.ApplyFailed(outcome) {
-			push.Fault = f.report.Faults()[f.failures.Resource]
+			push.Fault = f.report.Faults()[f.node.Failures().Resource]
 		}
 		if outcome == api.NodeApplied && now.Sub(f.received) > api.SilentAfter {
 			push.Message = "as of its last report at " + f.received.UTC().Format(time.RFC3339) + "; the node is unreachable now"

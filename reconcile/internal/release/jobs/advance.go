@@ -79,7 +79,8 @@ func sendRun(ctx context.Context, c *extension.Context, tx pgx.Tx, run api.JobRu
 	var maxDuration time.Duration
 	var registry []byte
 	err := tx.QueryRow(ctx, `
-SELECT payload, max_duration, (SELECT document #> '{host,config,artifact-store}' FROM mesh.node_state s WHERE s.node = r.node)
+SELECT payload, max_duration, (SELECT body::jsonb #> '{config,artifact-store}' FROM mesh.node_parts p JOIN mesh.parts ON digest = p.wanted
+  WHERE (p.node, p.kind) = (r.node, 'addresses'))
 FROM mesh.job_runs r WHERE id = $1`, run.ID).Scan(&in, &maxDuration, &registry)
 	if err != nil {
 		return fmt.Errorf("read job run %s: %w", run.ID, err)

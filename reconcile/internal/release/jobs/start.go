@@ -82,15 +82,3 @@ func withKeptPaths(job schema.Resource, resources []schema.Resource) schema.Reso
 	}
 	return job
 }
-
-// ReleaseJobs returns the IDs of a module's release jobs in the order in which they must run. The resources
-// must be in a declaration's order.
-func ReleaseJobs(module string, resources []schema.Resource) []string {
-	var ids []string
-	for _, r := range resources {
-		if r.When == schema.WhenRelease && schema.ModuleOf(r.ID) == module {
-			ids = append(ids, r.ID)
-		}
-	}
-	return ids
-}

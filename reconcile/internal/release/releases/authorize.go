@@ -15,7 +15,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/model/capacity"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/isolation"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -110,7 +110,7 @@ func (s *service) authorizeNodes(ctx context.Context, c *extension.MethodContext
 }
 
 // changedNodes returns the module's nodes before and after the release, and those that get a new dependency.
-func (p *planner) changedNodes() []string {
+func (p *planned) changedNodes() []string {
 	nodes := slices.Concat(sortedKeys(p.versions.Before), sortedKeys(p.versions.After))
 	for _, step := range p.steps {
 		if step.Install {
@@ -123,7 +123,7 @@ func (p *planner) changedNodes() []string {
 
 // whyNodeIsNeeded explains why a caller needs permission on a node for this release, or returns "" if its permission
 // on the module is enough.
-func (p *planner) whyNodeIsNeeded(ctx context.Context, q extension.Queryer, scope extension.Scope, node string) (string, error) {
+func (p *planned) whyNodeIsNeeded(ctx context.Context, q extension.Queryer, scope extension.Scope, node string) (string, error) {
 	if isGrantedOn(scope, "node", "label") {
 		return "its role is limited to other nodes", nil
 	}
@@ -143,7 +143,7 @@ func (p *planner) whyNodeIsNeeded(ctx context.Context, q extension.Queryer, scop
 	if before, ran := p.versions.Before[node]; ran {
 		applied = append(applied, before)
 	}
-	if err != nil || slices.ContainsFunc(applied, func(v splice.Version) bool { return v.Digest() == after.Digest() }) {
+	if err != nil || slices.ContainsFunc(applied, func(v parts.Version) bool { return v.Digest() == after.Digest() }) {
 		return "", err
 	}
 	return p.describePrivileges(ctx, q, node)
@@ -151,7 +151,7 @@ func (p *planner) whyNodeIsNeeded(ctx context.Context, q extension.Queryer, scop
 
 // describePrivileges lists what the module's new version on a node uses beyond an unprivileged container, or
 // returns "".
-func (p *planner) describePrivileges(ctx context.Context, q extension.Queryer, node string) (string, error) {
+func (p *planned) describePrivileges(ctx context.Context, q extension.Queryer, node string) (string, error) {
 	version := p.versions.After[node]
 	manifests, err := inventory.Documents(ctx, q, []string{version.Manifest, p.Previous})
 	manifest, found := manifests[version.Manifest]
@@ -159,7 +159,7 @@ func (p *planner) describePrivileges(ctx context.Context, q extension.Queryer, n
 		return "the version's manifest is unknown", err
 	}
 	uses := defaultPortUses(manifest, version.Settings)
-	for _, resource := range p.Targets[node].state().ResourcesOf(p.Module) {
+	for _, resource := range p.Targets[node].State.ResourcesOf(p.Module) {
 		resource.ID = strings.TrimPrefix(resource.ID, p.Module+"/")
 		uses = append(uses, isolation.ExpandedUses(resource)...)
 	}

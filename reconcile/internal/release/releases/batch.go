@@ -7,39 +7,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 )
 
-func (s step) sharesBatch(other step) bool {
-	return s.Batch > 0 && s.Batch == other.Batch && s.Kind == other.Kind
-}
-
-// formBatches groups the replica steps that follow the first. No batch holds all the replicas that run now, because an
-// ingress may not know an added one yet.
-func (p *planner) formBatches() error {
-	replicas := p.replicas(p.Module)
-	size, err := api.ReleaseIn{Batch: p.Batch}.BatchSize(len(replicas))
-	first := slices.IndexFunc(p.steps, func(s step) bool { return s.Kind == api.StepReplica })
-	if err != nil || size == 1 || first < 0 || p.isCluster(p.Module) {
-		return err
-	}
-	running := slices.DeleteFunc(replicas, func(node string) bool { return !p.reachable(node) || !p.last[node].Has(p.Module) })
-	batch, members, replaced := 1, 0, 0
-	for i := first + 1; i < len(p.steps) && p.steps[i].Kind == api.StepReplica; i++ {
-		if s := p.steps[i]; s.Joint || s.Whole || s.Together {
-			continue
-		}
-		replaces := slices.Contains(running, p.steps[i].Node)
-		isLastRunning := replaces && replaced > 0 && replaced == len(running)-1
-		if members == size || isLastRunning {
-			batch, members, replaced = batch+1, 0, 0
-		}
-		p.steps[i].Batch = batch
-		members++
-		if replaces {
-			replaced++
-		}
-	}
-	return nil
-}
-
 // narrowBatch takes the first step out of a batch that has not started, and returns only that step, unless a replica outside
 // the batch is serving. It is for the changes that no failing replica stops: a rollback, a scale, and the undoing of a deploy.
 func (r *runner) narrowBatch(ctx context.Context, steps []step) ([]step, error) {
@@ -67,7 +34,7 @@ func (r *runner) narrowBatch(ctx context.Context, steps []step) ([]step, error) 
 // awaitsBatch reports whether an unconfirmed restore must be awaited beyond its deadline, because no replica of its batch
 // has been restored yet. The next step might otherwise stop the only replica that serves.
 func (r *runner) awaitsBatch(s step) bool {
-	members := slices.DeleteFunc(slices.Clone(r.Plan), func(other step) bool { return !s.sharesBatch(other) })
+	members := slices.DeleteFunc(slices.Clone(r.Plan), func(other step) bool { return !s.SharesBatch(other.Step) })
 	restored := slices.ContainsFunc(members, func(other step) bool { return other.State == api.StepDone })
 	return len(members) > 1 && !restored && r.now.Before(s.Deadline.Add(stepTimeout))
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 )
 
 // withChosenBuild calls compose while the module's assignments are pinned to the build that the request chose, if it chose one.
@@ -20,7 +21,7 @@ func (d *drafter) withChosenBuild(ctx context.Context, compose func() error) err
 	}
 	pins := map[string]string{} // the real ones, by node
 	err = editAssignments(ctx, d.tx, module, func(a *api.Assignment) error {
-		manifest, err := inventory.ResolvePin(ctx, d.ext, d.tx, module, chosen.pick(a.Node).Manifest)
+		manifest, err := inventory.ResolvePin(ctx, d.ext, d.tx, module, chosen.Pick(a.Node).Manifest)
 		if err != nil {
 			return err
 		}
@@ -40,10 +41,10 @@ func (d *drafter) withChosenBuild(ctx context.Context, compose func() error) err
 		return err
 	}
 	for node, t := range d.release.Targets {
-		for i, a := range t.state().Assignments {
-			if a.Module == module {
-				t.state().Assignments[i].At = pins[node]
-			}
+		if a, isAssigned := t.State.Assignment(module); isAssigned {
+			a.At = pins[node]
+			t.State = t.State.WithAssignment(module, a)
+			d.release.Targets[node] = t
 		}
 	}
 	return editAssignments(ctx, d.tx, module, func(a *api.Assignment) error {
@@ -53,11 +54,11 @@ func (d *drafter) withChosenBuild(ctx context.Context, compose func() error) err
 }
 
 // chosenBuilds returns the builds to release, or none if the assignments decide.
-func (d *drafter) chosenBuilds(ctx context.Context) (versions, error) {
+func (d *drafter) chosenBuilds(ctx context.Context) (parts.Versions, error) {
 	r := d.release
 	switch {
 	case r.Build != "":
-		return versions{"": {Manifest: r.Build}}, nil
+		return parts.Versions{"": {Manifest: r.Build}}, nil
 	case !r.KeepBuild:
 		return nil, nil
 	}

@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 )
 
 // findStrandedConsumers lists the modules that keep a provider's old address, because its release changes only the provider.
-func (p *planner) findStrandedConsumers(ctx context.Context, q extension.Queryer) error {
+func (p *planned) findStrandedConsumers(ctx context.Context, q extension.Queryer) error {
 	if p.Previous == "" || p.Manifest == "" || p.Previous == p.Manifest {
 		return nil
 	}
@@ -47,34 +46,6 @@ func (p *planner) findStrandedConsumers(ctx context.Context, q extension.Queryer
 	}
 	p.Consumers = slices.DeleteFunc(sortedKeys(consumers), func(module string) bool { return slices.Contains(p.Part.Partners, module) })
 	return nil
-}
-
-// checkConsumers holds back the deploy of a provider whose running consumers would keep its old address. A push releases them
-// together. An environment's modules are deployed one by one, so its providers must be able to go first.
-func (p *planner) checkConsumers(ctx context.Context, q extension.Queryer) ([]api.Blocked, error) {
-	if len(p.Consumers) == 0 || p.Kind != api.ReleaseDeploy || p.isPart() || p.WithData {
-		return nil, nil
-	}
-	manifests, err := inventory.Documents(ctx, q, []string{p.Manifest})
-	if err != nil {
-		return nil, err
-	}
-	if manifests[p.Manifest].Source.Environment != "" {
-		return nil, nil
-	}
-	for _, consumer := range p.Consumers {
-		declared, err := declaredVersions(ctx, q, consumer)
-		if err != nil {
-			return nil, err
-		}
-		if len(declared) > 0 && !slices.Contains(p.stopped, consumer) {
-			return []api.Blocked{{ // the caller may not be allowed to see the consumer
-				Module: p.Module, Reason: awaitsConsumer, Message: "its address changes, and the modules that use it would keep the old one",
-				Remedy: "release them together: mesh build " + p.Module + " && mesh push --behind",
-			}}, nil
-		}
-	}
-	return nil, nil
 }
 
 // describeStranded returns a warning for each consumer within the scope, and one for all others.

@@ -126,7 +126,7 @@ func deployedResources(ctx context.Context, q extension.Queryer, module string) 
 	if len(deployed) == 0 {
 		return nil, &api.Error{Code: api.CodeBlocked, Message: module + " has not been deployed yet", Remedy: "mesh deploy " + module}
 	}
-	digest := deployed.pick().Manifest
+	digest := deployed.Pick().Manifest
 	manifests, err := inventory.Documents(ctx, q, []string{digest})
 	return manifests[digest].Resources, err
 }
@@ -190,9 +190,10 @@ func containerOf(process string, resources []schema.Resource) string {
 }
 
 // describeCounts adds the changed counts to a plan.
-func (p *planner) describeCounts(plan *api.ReleasePlan) {
-	for _, node := range p.replicas(p.Module) {
-		before, after := copies.Count(p.last[node].ResourcesOf(p.Module)), copies.Count(p.Targets[node].state().ResourcesOf(p.Module))
+func (p *planned) describeCounts(plan *api.ReleasePlan) {
+	for _, node := range p.replicas {
+		before := copies.Count(p.Nodes[node].ResourcesOf(p.Module))
+		after := copies.Count(p.Targets[node].State.ResourcesOf(p.Module))
 		for _, name := range distinct(append(sortedKeys(before), sortedKeys(after)...)) {
 			if from, to := before[name], after[name]; from != to && (p.Counts != nil || min(from, to) > 0) {
 				plan.Inputs = distinct(append(plan.Inputs, api.InputChange{Input: api.InputCount, Name: name, From: strconv.Itoa(from), To: strconv.Itoa(to)}))

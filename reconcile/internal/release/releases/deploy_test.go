@@ -170,7 +170,7 @@ func TestHooksProtectAndAbandonUnfinishedRelease(t *testing.T) {
 	l := newDeployedLab(t)
 	l.build("shop", "2")
 	r := l.runUntil(l.deploy("shop"), 0)
-	hooks := releases.Extension(nil, nil, 0)
+	hooks, _ := releases.Extensions(releases.Config{})
 	references, err := hooks.References(t.Context(), nil, l.Pool)
 	l.check(err)
 	for _, digest := range []string{r.Manifest, r.Previous, reconciletest.Digest("shop2")} {

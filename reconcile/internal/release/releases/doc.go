@@ -1,8 +1,8 @@
 // Package releases is the extension that deploys one module at a time, and divides a push into such releases.
 //
-// A release has three stages. Drafting composes the affected nodes and stores the results as its targets. When its
-// turn comes, planning compares them with the nodes' last pushed states and lists the steps. Each step then copies
-// one module or its grants from a target into the node's last pushed state, and waits for the node's report.
+// A release has three stages. Drafting selects the parts that it may send to each node, its targets. When its turn comes,
+// [plan.Release] compares them with what the nodes were sent, and lists the steps. Each step then copies one module or its
+// grants from a target, and waits for the node's report.
 //
 // A release that is requested during a restore or move waits for it, and is then drafted again; see package moduledata.
 //
@@ -13,28 +13,26 @@
 //
 // # The path of a push
 //
-// Functions with the prefix "delivery" are in that package, and may be unexported.
-//
-//  1. Compose. After a build or another change, delivery.composeNode stores each affected node's desired declaration.
-//  2. Plan. delivery.planPush selects the nodes, and delivery.pushInputs.choose takes out the changes that are held back.
-//     [service.PlanModules] previews steps 3 and 4. The client gets a hash for each node.
-//  3. Start. delivery.pushPlans calls [service.StartPush]. [service.prepareWave] checks the hashes, [divide] drafts one release for
-//     each changed module, and [pushRunner.startWave] stores them. If there is none, [delivery.Delivery.PushAtOnce] sends the nodes.
+//  1. Compose. After a build or another change, package desired stores each affected node's wanted parts.
+//  2. Plan. [service.planPush] selects the nodes, and a [plan.Chooser] leaves out the parts that are held back.
+//     [service.previewReleases] previews steps 3 and 4. The client gets a hash for each node.
+//  3. Start. [service.pushPlans] checks the hashes, [plan.DividePush] drafts one release for each changed module, and
+//     [pushRunner.startWave] stores them. If there is none, [service.sendAtOnce] sends the nodes.
 //  4. List the steps. [pushRunner.run] is a pass, which calls [runner.advance] for each release. A small push has its first in step 3,
-//     and [service.reconcile] runs the others through [service.update]. [planner.planModule] lists a release's steps, and
+//     and [service.reconcile] runs the others through [service.update]. [planRelease] reads the facts for the planner, and
 //     [runner.awaitScans] asks the nodes for data outside volumes.
 //  5. Send. [runner.admitSteps] chooses the next batch, [runner.advanceStep] starts it, and [pushRunner.send] collects the steps by
-//     node. [delivery.Delivery.SendAll] locks the node, applies them to its last declaration, and signs and stores the result. A
-//     trigger derives the node's rows in mesh.replicas. [pass.store] saves the releases, and delivery.publishDeclaration publishes.
-//  6. Check. The node's report reaches [wakeOnReport], and the next pass calls [runner.checkOutcome], which reads those rows. The
-//     release returns to step 5, also to undo its changes after [runner.fail].
-//  7. End. [runner.finish] ends a release, and [pushRunner.endWave] the wave or the push. delivery.watchPushes tells the client.
+//     node. [delivery.Delivery.Send] locks the node, replaces the parts, and signs and stores the result. [pass.store] saves the releases.
+//  6. Check. The node's report reaches [wakeOnReport], and the next pass calls [runner.checkOutcome]. The release returns to step 5,
+//     also to undo its changes after [runner.fail].
+//  7. End. [runner.finish] ends a release, and [pushRunner.endWave] the wave or the push. Package delivery tells the client.
 //
-// A deploy has [service.preview] and [service.start] in place of steps 2 and 3, and [runner.runAlone] as its pass.
+// A deploy has [service.preview] and [service.start] in place of steps 2 and 3, and [runner.runAlone] as its pass. It composes
+// its nodes again, because it can choose another version than the wanted one.
 //
 // # Changing one module
 //
-//   - A step edits the node's last pushed declaration. It copies in one module or its grants under the node's lock, so
+//   - A step replaces only the parts of one module or its grants, under the node's lock, so
 //     concurrent releases lose nothing. Recomposing the whole node from old inputs would need every old secret and
 //     provider address.
 //   - A grant changes with its consumer, although it is the provider's resource. Deploying postgres neither adds nor
@@ -89,17 +87,17 @@
 //   - The mesh is restored from a backup. Unfinished releases fail. Each node needs a push first, since it may run
 //     something newer.
 //
-// An unreachable node finds its newest declaration when it returns. A step times out after 15 minutes plus the node's
-// health windows. A module can have 20 unfinished releases. Its history keeps the last 100, and all of the last seven
+// An unreachable node finds its newest declaration when it returns. A step times out after 15 minutes plus the health
+// windows of its module and providers. A module can have 20 unfinished releases. Its history keeps the last 100, and all of the last seven
 // days.
 //
 // # Pushes
 //
-// A push is a row without a module, and one ordinary release for each changed module, called a part. link.go finds their order. The
+// A push is a row without a module, and one ordinary release for each changed module, called a part. Package plan finds their order. The
 // response reserves a generation for each node, and watching that generation follows the push, so clients need not know about
 // releases. A push that changes no module is sent at once.
 //
-// One transaction, a pass, advances all parts. They share one read of each node (nodeCache) and of the mesh (meshFacts), and the
+// One transaction, a pass, advances all parts. They share one read of each node (nodeCache) and of the mesh, and the
 // steps that start for one node share a declaration (sendQueue). A later wave gets its parts when it starts, so it blocks no other
 // request until then. A module also counts as changed on a node to which an earlier release has yet to send another version.
 //
@@ -120,7 +118,7 @@
 //   - A node whose host may lack its last declaration is sent whole, once all parts have done everything else. A part that has only
 //     such nodes records their results, and undoes nothing.
 //
-// waves.go is the only engine for waves. Package rollout starts such a push, and follows it.
+// waves.go is the only engine for waves. A rollout is a detached push with a name; see rollout.go.
 //
 // A rollback waits 20 seconds for a node that never confirmed the new version, and then continues without it.
 package releases

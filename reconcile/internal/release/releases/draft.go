@@ -10,10 +10,11 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 )
 
 // drafter composes the targets of a release.
@@ -23,15 +24,21 @@ type drafter struct {
 	release  *release
 	sections map[string]extension.Section
 	// pinned holds, by node and module, the versions to compose instead of the assigned ones.
-	pinned map[string]map[string]splice.Version
+	pinned map[string]map[string]parts.Version
 	// deployed holds the module's versions before the release, by node.
-	deployed versions
+	deployed parts.Versions
 	// stale holds the nodes whose grants or dependencies have changed since they were composed.
 	stale map[string]bool
+	// changing lists the nodes on which the release adds, updates or removes its module. composed has those that have been composed.
+	changing []string
+	composed map[string]plan.Desired
 }
 
 func (s *service) newDrafter(tx pgx.Tx, r *release, sections map[string]extension.Section) *drafter {
-	return &drafter{service: s, tx: tx, release: r, sections: sections, pinned: map[string]map[string]splice.Version{}, stale: map[string]bool{}}
+	return &drafter{
+		service: s, tx: tx, release: r, sections: sections,
+		pinned: map[string]map[string]parts.Version{}, stale: map[string]bool{}, composed: map[string]plan.Desired{},
+	}
 }
 
 // draftModule composes the nodes that run or will run the release's module, and those of its providers.
@@ -55,45 +62,55 @@ func (d *drafter) draftModule(ctx context.Context) error {
 	return d.withChosenBuild(ctx, func() error { return d.composeTargets(ctx) })
 }
 
-func (d *drafter) composeTargets(ctx context.Context) error {
+func (d *drafter) composeTargets(ctx context.Context) (err error) {
 	r := d.release
-	changing, err := d.chooseNodes(ctx)
-	if err != nil {
+	if d.changing, err = d.chooseNodes(ctx); err != nil {
 		return err
 	}
-	r.Targets = map[string]target{}
-	for _, node := range changing {
-		r.Targets[node] = target{Modules: []string{r.Module}}
-		if err := d.compose(ctx, node); err != nil {
-			return err
-		}
+	if err := d.compose(ctx, d.changing); err != nil {
+		return err
 	}
 	if r.Kind == api.ReleaseRollback || r.StopsOrStarts {
 		d.skipHeldBackAdditions()
 	}
-	if err := d.draftProviders(ctx); err != nil {
+	holders, err := delivery.GrantHolders(ctx, d.tx, r.locks)
+	if err != nil {
 		return err
 	}
+	scope := plan.Scope{Module: r.Module, Nodes: d.changing, Holders: holders[r.Module]}
+	if err := d.composeProviders(ctx, scope); err != nil {
+		return err
+	}
+	r.Targets = plan.Targets(scope, d.composed)
 	return d.ext.Work.EnqueueMany(ctx, d.tx, extension.ComposeKind, sortedKeys(d.stale))
+}
+
+// composeProviders composes the nodes of the module's past and future providers. Composing a consumer generates its grants, so a
+// provider that was composed before it is composed again.
+func (d *drafter) composeProviders(ctx context.Context, scope plan.Scope) error {
+	for missing := scope.Missing(d.composed); len(missing) > 0; missing = scope.Missing(d.composed) {
+		if err := d.compose(ctx, missing); err != nil {
+			return err
+		}
+	}
+	return d.compose(ctx, slices.DeleteFunc(sortedKeys(d.composed), func(node string) bool { return !d.stale[node] }))
 }
 
 // addsReplica reports whether the release gives its module to a node that lacks it.
 func (d *drafter) addsReplica(node string) bool {
 	_, isDeployed := d.deployed[node]
-	return !isDeployed && d.release.Targets[node].changes(d.release.Module)
+	return !isDeployed && slices.Contains(d.changing, node)
 }
 
 // skipHeldBackAdditions keeps an assignment that is held back, and has never run, from blocking the change of the module's replicas.
 func (d *drafter) skipHeldBackAdditions() {
-	r := d.release
-	if len(r.targetVersions()) == 0 { // the release would remove the replicas that the assignment replaces
-		return
+	module := d.release.Module
+	if !slices.ContainsFunc(d.changing, func(node string) bool { return d.composed[node].Set.Has(module) }) {
+		return // the release would remove the replicas that the assignment replaces
 	}
-	for node, t := range r.Targets {
-		if d.addsReplica(node) && len(t.blockedReasons(r.Module)) > 0 {
-			delete(r.Targets, node)
-		}
-	}
+	d.changing = slices.DeleteFunc(slices.Clone(d.changing), func(node string) bool {
+		return d.addsReplica(node) && slices.ContainsFunc(d.composed[node].Blocked, func(b api.Blocked) bool { return b.Module == module })
+	})
 }
 
 // chooseNodes returns the nodes on which the release may add, update or remove its module.
@@ -118,7 +135,7 @@ func (d *drafter) chooseNodes(ctx context.Context) ([]string, error) {
 	leaving := slices.DeleteFunc(sortedKeys(deployed), func(node string) bool { return slices.Contains(assigned, node) || excluded(node) })
 	assigned = slices.DeleteFunc(assigned, excluded)
 	if len(assignments)+len(deployed) == 0 {
-		return replicas.NodesWithLogins(ctx, d.tx, r.Module)
+		return delivery.NodesWithLogins(ctx, d.tx, r.Module)
 	}
 	if r.Kind == api.ReleaseScale && len(assigned) > 0 {
 		err = d.pinDeployedVersion(ctx, deployed, assigned, leaving)
@@ -129,7 +146,7 @@ func (d *drafter) chooseNodes(ctx context.Context) ([]string, error) {
 
 // pinDeployedVersion pins the module on the nodes where it must be added, resized, stopped or started. A new replica gets
 // the settings of the one that it replaces.
-func (d *drafter) pinDeployedVersion(ctx context.Context, deployed versions, assigned, leaving []string) error {
+func (d *drafter) pinDeployedVersion(ctx context.Context, deployed parts.Versions, assigned, leaving []string) error {
 	module := d.release.Module
 	if len(d.release.Restored) > 0 {
 		deployed = d.release.Restored
@@ -153,11 +170,11 @@ func (d *drafter) pinDeployedVersion(ctx context.Context, deployed versions, ass
 		idle := len(compose.WithoutWorkloads(resources)) == len(resources)
 		outcome, _ := last.Outcome(module)
 		inRequestedState := idle == slices.Contains(stopped, module) && outcome == api.NodeApplied
-		listsMembers := module == dbcluster.Module && dbcluster.IsMember(last.Declaration)
+		listsMembers := module == dbcluster.Module && plan.IsMember(last.Set)
 		if last.Has(module) && !listsMembers && !d.release.WithData && d.release.Counts == nil && (!d.release.StopsOrStarts || inRequestedState) {
 			continue
 		}
-		d.pinned[node] = map[string]splice.Version{module: deployed.pick(append([]string{node}, leaving...)...)}
+		d.pinned[node] = map[string]parts.Version{module: deployed.Pick(append([]string{node}, leaving...)...)}
 		if err := d.pinNewDependencies(ctx, last, leaving); err != nil {
 			return err
 		}
@@ -166,9 +183,11 @@ func (d *drafter) pinDeployedVersion(ctx context.Context, deployed versions, ass
 }
 
 // pinNewDependencies gives each dependency that is new on a node the version that it has on other nodes.
-func (d *drafter) pinNewDependencies(ctx context.Context, last delivery.Pushed, leaving []string) error {
-	if _, _, err := inventory.AddDependencies(ctx, d.tx, last.Node); err != nil {
-		return err
+func (d *drafter) pinNewDependencies(ctx context.Context, last parts.Node, leaving []string) error {
+	if !last.Has(d.release.Module) { // otherwise the node's composition has assigned them
+		if _, _, err := inventory.AddDependencies(ctx, d.tx, last.Node); err != nil {
+			return err
+		}
 	}
 	assignments, err := inventory.AssignmentsOf(ctx, d.tx, last.Node)
 	if err != nil {
@@ -183,7 +202,7 @@ func (d *drafter) pinNewDependencies(ctx context.Context, last delivery.Pushed, 
 			return err
 		}
 		if len(elsewhere) > 0 {
-			version := elsewhere.pick(leaving...)
+			version := elsewhere.Pick(leaving...)
 			version.Settings, version.Bindings = a.Settings, a.Bindings
 			d.pinned[last.Node][a.Module] = version
 		}
@@ -191,82 +210,33 @@ func (d *drafter) pinNewDependencies(ctx context.Context, last delivery.Pushed, 
 	return nil
 }
 
-func (d *drafter) compose(ctx context.Context, node string) error {
+func (d *drafter) compose(ctx context.Context, nodes []string) error {
+	requests := make([]desired.Request, len(nodes))
+	for i, node := range nodes {
+		requests[i] = d.requestFor(node)
+	}
+	drafts, err := d.composer.Draft(ctx, d.ext, d.tx, requests...)
+	if err != nil {
+		return err
+	}
+	for _, draft := range drafts {
+		d.composed[draft.Node] = plan.Desired{Set: draft.Set, Providers: plan.ProvidersOf(draft.Resolution), Blocked: draft.Blocked}
+		for _, other := range draft.Stale {
+			d.stale[other] = true
+		}
+		d.stale[draft.Node] = false
+	}
+	return nil
+}
+
+func (d *drafter) requestFor(node string) desired.Request {
 	r := d.release
-	ext := *d.ext
-	ext.Parent.Release.KeepsProtection = r.Kind == api.ReleaseRollback || r.Kind == api.ReleaseScale || r.WithData || r.KeepsProtection
 	isDeploy := r.Kind == api.ReleaseDeploy && !r.WithData
-	ext.Parent.Release.RefusesPlaintext = isDeploy || (d.addsReplica(node) && r.Run.Kind != api.RunRestore)
 	stopsOrStarts := ((r.Kind == api.ReleaseScale && r.StopsOrStarts) || r.WithData) && !d.addsReplica(node)
-	ext.Parent.Release.Reverts = r.Kind == api.ReleaseRollback || stopsOrStarts
-	draft, err := d.delivery.ComposeDraft(ctx, &ext, d.tx, node, d.sections[node], d.pinned[node])
-	if err != nil {
-		return err
+	return desired.Request{
+		Node: node, Sections: d.sections[node], Versions: d.pinned[node],
+		KeepsProtection:  r.Kind == api.ReleaseRollback || r.Kind == api.ReleaseScale || r.WithData || r.KeepsProtection,
+		RefusesPlaintext: isDeploy || (d.addsReplica(node) && r.Run.Kind != api.RunRestore),
+		Reverts:          r.Kind == api.ReleaseRollback || stopsOrStarts,
 	}
-	t := d.release.Targets[node]
-	t.State = stateOf(draft.State)
-	t.Providers = providersOf(draft.Resolution)
-	t.Blocked = draft.Blocked
-	d.release.Targets[node] = t
-	for _, other := range draft.Stale {
-		d.stale[other] = true
-	}
-	d.stale[node] = false
-	return nil
-}
-
-// draftProviders composes the nodes of the module's past and future providers. Composing a consumer generates its
-// grants, so a provider that was composed before it is composed again.
-func (d *drafter) draftProviders(ctx context.Context) error {
-	r := d.release
-	holders, err := replicas.GrantHolders(ctx, d.tx, r.locks)
-	if err != nil {
-		return err
-	}
-	_, err = walkProviders(r, holders[r.Module], func(node string) (_ map[string][]provider, err error) {
-		if _, drafted := r.Targets[node]; !drafted {
-			err = d.compose(ctx, node)
-		}
-		return r.Targets[node].Providers, err
-	})
-	if err != nil {
-		return err
-	}
-	for _, node := range sortedKeys(d.release.Targets) {
-		if d.stale[node] {
-			if err := d.compose(ctx, node); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// walkProviders returns, by node, the module and the direct and indirect providers that a release of it concerns there. The nodes
-// that hold one of its grants have an entry too. providersOn returns a node's providers by consumer, and is called for each entry.
-func walkProviders(r *release, holders []string, providersOn func(node string) (map[string][]provider, error)) (map[string][]string, error) {
-	var queue []provider
-	for _, node := range sortedKeys(r.Targets) {
-		queue = append(queue, provider{Module: r.Module, Node: node})
-	}
-	modulesOn := map[string][]string{}
-	for _, node := range holders {
-		modulesOn[node] = nil
-		if _, err := providersOn(node); err != nil {
-			return nil, err
-		}
-	}
-	for ; len(queue) > 0; queue = queue[1:] {
-		next := queue[0]
-		if slices.Contains(modulesOn[next.Node], next.Module) {
-			continue
-		}
-		modulesOn[next.Node] = append(modulesOn[next.Node], next.Module)
-		used, err := providersOn(next.Node)
-		if err != nil {
-			return nil, err
-		}
-		queue = append(queue, used[next.Module]...)
-	}
-	return modulesOn, nil
 }

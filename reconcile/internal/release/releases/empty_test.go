@@ -23,7 +23,7 @@ func TestDeployNeedsAReplicaUnlessNoneIsDue(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRelease(api.ReleaseIn{Module: "shop"}, "anna")
 			r.Manifest = c.manifest
-			err := drafted{planner: &planner{release: r}, placed: &api.PlaceOut{Reservations: c.replicas}}.checkNotEmpty()
+			err := drafted{planned: &planned{release: r}, placed: &api.PlaceOut{Reservations: c.replicas}}.checkNotEmpty()
 			if refused := err != nil; refused != c.wantRefused {
 				t.Errorf("error = %v, want a refusal: %t", err, c.wantRefused)
 			}

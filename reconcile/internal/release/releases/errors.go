@@ -7,7 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -26,7 +26,7 @@ func (r *runner) trialOf(s step) (schema.Trial, bool) {
 }
 
 // trialStatus returns what a node has reported about the trial of a step, or the zero value.
-func trialStatus(s step, last *replicas.Node) errorrate.Status {
+func trialStatus(s step, last parts.Node) errorrate.Status {
 	if status := last.ErrorRate(s.Module); s.Kind == api.StepReplica && status.Generation >= s.Generation {
 		return status
 	}
@@ -34,14 +34,14 @@ func trialStatus(s step, last *replicas.Node) errorrate.Status {
 }
 
 // noteVerdict records how the host has judged the requests of a replica. It fails the step if the host has found the version worse.
-func (r *runner) noteVerdict(s *step, last *replicas.Node) {
+func (r *runner) noteVerdict(s *step, last parts.Node) {
 	status := trialStatus(*s, last)
 	if status.Generation > 0 && !r.Soak.AsksOnly {
 		s.Requests = &api.RequestCounts{Total: status.Seen.Requests + status.SinceJob.Requests, Errors: status.Seen.Failed() + status.SinceJob.Failed()}
 		s.Message = s.Requests.String()
 	}
 	describe := func(cause string) string { return "on " + s.Node + ", " + status.DescribeVerdict() + "; " + cause }
-	switch outcome, cause := last.Outcome(s.Module, s.Generation); {
+	switch outcome, cause := last.OutcomeIn(s.Module, s.Generation); {
 	case status.Verdict == errorrate.Worse:
 		s.Fault = schema.Fault{Reason: schema.FaultServerErrors}
 		r.failReplica(s, status.DescribeVerdict())

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
 	"github.com/mesh-control/mesh/schema"
@@ -86,7 +86,7 @@ func (r *runner) hostRolledBack() bool {
 	if s == nil || !s.Whole {
 		return false
 	}
-	outcome, _ := r.cache.nodes[s.Node].Outcome(s.Module, s.Generation)
+	outcome, _ := r.cache.nodes[s.Node].OutcomeIn(s.Module, s.Generation)
 	return outcome == api.NodeRolledBack
 }
 
@@ -96,7 +96,7 @@ func (r *runner) failForSibling(ctx context.Context, cause string) error {
 		return err
 	}
 	if r.State == api.ReleaseQueued {
-		r.Manifest = r.targetVersions().pick().Manifest
+		r.Manifest = r.request().TargetVersions().Pick().Manifest
 	}
 	undo := !r.committed() && slices.ContainsFunc(r.Part.Partners, r.siblings.hasFailed)
 	r.skipRemaining(cause)
@@ -110,7 +110,7 @@ func (r *runner) failForSibling(ctx context.Context, cause string) error {
 func (r *release) committed() bool {
 	return slices.ContainsFunc(r.Plan, func(s step) bool {
 		attempted := s.Generation > 0 || s.State == api.StepFailed
-		return attempted && (s.cleansUp() || (s.Whole && r.Part.Whole))
+		return attempted && (s.CleansUp() || (s.Whole && r.Part.Whole))
 	})
 }
 
@@ -143,7 +143,7 @@ func (r *release) skipRemaining(cause string) {
 func (r *release) skipExcept(cause string, continues func(step) bool) {
 	r.State, r.Failure, r.Message = api.ReleaseRunning, cause, cause
 	for i := range r.Plan {
-		if s := &r.Plan[i]; s.open() && !continues(*s) {
+		if s := &r.Plan[i]; s.Open() && !continues(*s) {
 			s.State = api.StepSkipped
 			s.Message = ""
 		}
@@ -160,7 +160,7 @@ func restoreSteps(plan []step) []step {
 		s.Joint = done.Joint
 		s.Batch = done.Batch
 		s.Unconfirmed = (done.State != api.StepDone && !done.Confirmed) || done.Fault.Reason == schema.FaultNodeLost
-		s.Grants = done.before().Grants(func(schema.GrantID) bool { return true })
+		s.Grants = done.Before.Grants(func(schema.GrantID) bool { return true })
 		switch {
 		case done.Generation == 0, done.Member && !done.Install: // a member's grant is harmless, and another may have it already
 		case s.Install:
@@ -185,13 +185,13 @@ func (r *runner) reject(ctx context.Context) error {
 		}
 	}
 	for module := range tried {
-		var states []splice.State
+		var states []parts.Set
 		for _, t := range r.Targets {
-			if t.state().Has(module) {
-				states = append(states, t.state())
+			if t.State.Has(module) {
+				states = append(states, t.State)
 			}
 		}
-		if err := delivery.Reject(ctx, r.tx, module, r.Failure, states, r.versions.Before.contains); err != nil {
+		if err := delivery.Reject(ctx, r.tx, module, r.Failure, states, r.versions.Before.Contains); err != nil {
 			return err
 		}
 	}

@@ -9,11 +9,8 @@ import (
 
 // guests returns the VMs that the release deploys for a step's module on its node.
 func (r *release) guests(s step) (machines []schema.Resource) {
-	if s.NoGuests {
-		return nil
-	}
-	for _, resource := range r.Targets[s.Node].state().Resources {
-		if config, isVM := vm.ConfigOf(resource); isVM && !config.Sandbox && schema.ModuleOf(resource.ID) == s.Module {
+	for _, resource := range r.Targets[s.Node].State.ResourcesOf(s.Module) {
+		if config, isVM := vm.ConfigOf(resource); isVM && !config.Sandbox {
 			machines = append(machines, resource)
 		}
 	}

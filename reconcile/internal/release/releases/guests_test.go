@@ -6,17 +6,16 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/vm"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/schema"
 )
 
 func TestRollbackWaitsForGuestToShutDown(t *testing.T) {
-	var state splice.State
-	state.Resources = []schema.Resource{
+	state := mustSplit(t, schema.Declaration{Resources: []schema.Resource{
 		vm.Container("legacy", schema.Resource{ID: "legacy/vm"}, schema.DiskImage{}), {ID: "shop/web", StopTimeout: 600},
-	}
+	}})
 	var r release
-	r.Targets = map[string]target{"n1": {State: stateOf(state)}}
+	r.Targets = map[string]plan.Target{"n1": {State: state}}
 	for module, want := range map[string]time.Duration{"legacy": unconfirmedTimeout + time.Minute, "shop": unconfirmedTimeout} {
 		s := newStep(api.StepRestore, "n1", module)
 		s.Unconfirmed = true

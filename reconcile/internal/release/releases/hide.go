@@ -45,7 +45,7 @@ func limitRelease(scope extension.Scope, r *api.Release) {
 // limitMessage returns the release's message, or a replacement if it may describe a module outside the scope.
 func limitMessage(scope extension.Scope, r *api.Release) string {
 	failedElsewhere := slices.ContainsFunc(r.Steps, func(s api.ReleaseStep) bool { return s.State == api.StepFailed && !scope.Module(s.Module) })
-	current := slices.IndexFunc(r.Steps, func(s api.ReleaseStep) bool { return step{ReleaseStep: s}.open() })
+	current := slices.IndexFunc(r.Steps, func(s api.ReleaseStep) bool { return step{ReleaseStep: s}.Open() })
 	switch {
 	case failedInPlanning(r): // the message is free text, which may name any module
 		return "the release could not be planned; run mesh why " + r.Module + ", or ask an administrator"

@@ -20,7 +20,7 @@ func (r *release) readQueue(ctx context.Context, q extension.Queryer) (*moduleda
 }
 
 // findHold returns the hold on a release's module that was taken before the release was requested, or nil.
-// No release waits for a removal; see [planner.checkNotRemoved].
+// No release waits for a removal, because the planner refuses it.
 func (r *release) findHold(holds map[string]moduledata.Hold) *moduledata.Hold {
 	hold, held := holds[r.Module]
 	if !held || queue.Decide(entryOf(r.Release), []queue.Entry{hold.Entry()}).Action != queue.Wait {
@@ -69,18 +69,4 @@ func checkCancellable(ctx context.Context, q extension.Queryer, id int64) error 
 		return err
 	}
 	return &api.Error{Code: api.CodeConflict, Message: r.Name() + " is a step of " + hold.String(), Remedy: hold.Remedy()}
-}
-
-// checkNotRemoved refuses to deploy or start a module that is being removed, also as another module's provider.
-func (p *planner) checkNotRemoved() error {
-	if hold, held := p.holds[p.Module]; held && hold.IsRemoval() && p.Kind != api.ReleaseScale {
-		return hold.Refusal(p.Module)
-	}
-	for _, s := range p.steps {
-		starts := s.Kind == api.StepReplica || (s.Install && !s.cleansUp())
-		if hold, held := p.holds[s.Module]; held && hold.IsRemoval() && starts {
-			return hold.Refusal(s.Module)
-		}
-	}
-	return nil
 }

@@ -33,7 +33,7 @@ func compareImages(before, after schema.Manifest) (changes []api.InputChange) {
 }
 
 // warnAboutBuildVariables warns of each changed config variable that a Compose file also uses for an image, a port or the like.
-func (p *planner) warnAboutBuildVariables(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
+func (p *planned) warnAboutBuildVariables(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
 	changesConfig := slices.ContainsFunc(plan.Inputs, func(c api.InputChange) bool { return c.Input == api.InputConfig })
 	if !changesConfig || p.Previous == "" { // a launch stores such variables in both places
 		return nil

@@ -11,13 +11,13 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // describeInputs adds to a plan what the release changes, in the user's terms.
-func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
+func (p *planned) describeInputs(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
 	var digests []string
 	for _, version := range slices.AppendSeq(slices.Collect(maps.Values(p.versions.Before)), maps.Values(p.versions.After)) {
 		digests = append(digests, version.Manifest)
@@ -51,21 +51,21 @@ func (p *planner) describeInputs(ctx context.Context, q extension.Queryer, plan 
 
 // baseline returns the version with which a plan compares a node's new one. For a new replica that is another node's, without the
 // settings that only stay on other nodes.
-func (c versionChange) baseline(node string) splice.Version {
+func (c versionChange) baseline(node string) parts.Version {
 	if version, existed := c.Before[node]; existed {
 		return version
 	}
-	version := c.Before.pick()
+	version := c.Before.Pick()
 	version.Settings = maps.Clone(version.Settings)
 	maps.DeleteFunc(version.Settings, func(name, _ string) bool {
 		_, isSet := c.After[node].Settings[name]
-		return !isSet && c.After.hasSetting(name)
+		return !isSet && hasSetting(c.After, name)
 	})
 	return version
 }
 
 // hasSetting reports whether any node has a value for the setting.
-func (v versions) hasSetting(name string) bool {
+func hasSetting(v parts.Versions, name string) bool {
 	for _, version := range v {
 		if _, isSet := version.Settings[name]; isSet {
 			return true
@@ -74,8 +74,8 @@ func (v versions) hasSetting(name string) bool {
 	return false
 }
 
-func (p *planner) compareVersions(
-	ctx context.Context, q extension.Queryer, commits map[string]api.Commit, before, after splice.Version,
+func (p *planned) compareVersions(
+	ctx context.Context, q extension.Queryer, commits map[string]api.Commit, before, after parts.Version,
 ) (changes []api.InputChange, _ error) {
 	switch from, to := commits[before.Manifest], commits[after.Manifest]; {
 	case before.Manifest == after.Manifest:
@@ -115,7 +115,7 @@ func (r *release) compareConfigs(ctx context.Context, q extension.Queryer, befor
 	return compareNamed(api.InputConfig, oldConfig, newConfig), nil
 }
 
-func (p *planner) compareDomains() []api.InputChange {
+func (p *planned) compareDomains() []api.InputChange {
 	before, after := map[string]string{}, map[string]string{}
 	collect := func(hosts map[string]string, resources []schema.Resource) {
 		for _, resource := range resources {
@@ -125,9 +125,9 @@ func (p *planner) compareDomains() []api.InputChange {
 		}
 	}
 	for _, s := range p.steps {
-		if s.Kind == api.StepReplica && p.last[s.Node].Has(p.Module) {
-			collect(before, p.last[s.Node].ResourcesOf(p.Module))
-			collect(after, p.Targets[s.Node].state().ResourcesOf(p.Module))
+		if s.Kind == api.StepReplica && p.Nodes[s.Node].Has(p.Module) {
+			collect(before, p.Nodes[s.Node].ResourcesOf(p.Module))
+			collect(after, p.Targets[s.Node].State.ResourcesOf(p.Module))
 		}
 	}
 	if p.StopsOrStarts { // a stopped module has no containers, and so no routes

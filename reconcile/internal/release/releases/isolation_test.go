@@ -41,7 +41,7 @@ func TestModuleIsCurrentWhileAnotherAwaitsItsHealthCheck(t *testing.T) {
 	l.check(err)
 	l.report("n1", schema.Report{Seen: last.Generation, Applied: last.Report.Applied, Inventory: map[string]json.RawMessage{
 		schema.InventoryModules:  []byte(`{"blog": {"outcome": "applied", "ready": true}, "slow": {}}`),
-		schema.InventoryReleases: []byte(`{"blog": "` + last.Modules["blog"] + `"}`),
+		schema.InventoryReleases: []byte(`{"blog": "` + last.Manifest("blog") + `"}`),
 	}})
 	wantOutcome := func(when, module, want string) {
 		t.Helper()

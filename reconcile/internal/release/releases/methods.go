@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 )
 
 const (
@@ -31,7 +31,15 @@ func (s *service) apiMethods(ext *extension.Context) []extension.Method {
 		Resources: extension.On("module", func(in api.ReleaseIn) string { return in.Module }),
 	}
 	byID := extension.Options{LongPoll: true, Own: true} // the handler checks the permission on the release's module
+	planned := extension.Options{LongPoll: true, Resources: extension.OnEach("node", func(in api.PlanIn) []string { return in.Nodes })}
+	pushed := extension.Options{Resources: extension.OnEach("node", func(in api.PushIn) []string { return sortedKeys(in.Plans) })}
+	// The rollback of a node can change any module's assignments, so it requires permission on the whole mesh.
+	rollback := extension.Options{LongPoll: true}
 	return []extension.Method{
+		extension.Handle(api.DeliveryPlan, planned, s.planPush),
+		extension.Handle(api.DeliveryPush, pushed, s.pushPlans),
+		extension.Handle(api.DeliveryRollbackPlan, rollback, s.planNodeRollback),
+		extension.Handle(api.DeliveryRollback, rollback, s.rollBackNode),
 		extension.Handle(api.ReleasePreview, request, s.preview),
 		extension.Handle(api.ReleaseStart, request, s.start),
 		extension.Handle(api.ReleaseWatch, byID, s.watch),
@@ -79,7 +87,7 @@ func (s *service) preview(ctx context.Context, c *extension.MethodContext, in ap
 				return err
 			}
 		}
-		plan, err = d.describe(ctx, tx, d.blocked)
+		plan, err = d.describe(ctx, tx)
 		plan.Placed, plan.Warnings = d.placed, append(plan.Warnings, d.warnOfMissingLimits(in.Place)...)
 		for _, warning := range describeStranded(c.Scope, in.Module, d.Consumers) {
 			plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: in.Module, Message: warning})
@@ -168,9 +176,8 @@ func prepareToWait(ctx context.Context, q extension.Queryer, r *release, namesTa
 
 // drafted is a requested release that has been planned but not stored.
 type drafted struct {
-	*planner
-	blocked []api.Blocked
-	placed  *api.PlaceOut
+	*planned
+	placed *api.PlaceOut
 }
 
 // withDraft applies a request to the module's assignments, plans the release, and calls fn, all in one transaction.
@@ -206,7 +213,7 @@ func (s *service) awaitSections(ctx context.Context, module string) (map[string]
 	if err := s.delivery.Await(ctx, s.ext, nil); err != nil {
 		return nil, err
 	}
-	return delivery.SectionsOf(ctx, s.ext, module)
+	return desired.SectionsOf(ctx, s.ext, module)
 }
 
 func (s *service) draftRequest(
@@ -221,9 +228,11 @@ func (s *service) draftRequest(
 			return d, err
 		}
 	}
-	if d.placed, d.blocked, err = placeReplicas(ctx, c, in); err != nil {
+	placed, unplaced, err := placeReplicas(ctx, c, in)
+	if err != nil {
 		return d, err
 	}
+	d.placed = placed
 	if in.Stopped != nil {
 		if err := inventory.SetStopped(ctx, c.Context, c.Tx, in.Module, *in.Stopped); err != nil {
 			return d, err
@@ -240,14 +249,11 @@ func (s *service) draftRequest(
 	if err := s.newDrafter(c.Tx, r, sections).draftModule(ctx); err != nil {
 		return d, err
 	}
-	if d.planner, err = newPlanner(ctx, c.Tx, r, newNodeCache(), nil); err != nil {
+	if d.planned, err = planRelease(ctx, c.Tx, r, newNodeCache(), nil); err != nil {
 		return d, err
 	}
-	blocked, err := d.planModule(ctx, c.Tx)
-	if err != nil {
-		return d, err
-	}
-	if d.blocked = append(d.blocked, blocked...); len(r.Targets) > 0 {
+	d.blocked = append(unplaced, d.blocked...)
+	if len(r.Targets) > 0 {
 		return d, nil
 	}
 	return d, requireBuilt(ctx, c.Tx, in.Module)

@@ -66,7 +66,7 @@ FROM (VALUES
 }
 
 func TestMigrationPausesARolloutWithoutAPush(t *testing.T) {
-	const migration = "../rollout/migrations/0615_pause_old_rollouts.sql"
+	const migration = "migrations/rollout/0615_pause_old_rollouts.sql"
 	l := newPushLab(t)
 	l.build("blog", "2")
 	_, err := l.Pool.Exec(t.Context(), `

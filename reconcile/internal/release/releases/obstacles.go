@@ -13,6 +13,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 )
 
 // consumerJobsTimeout is how long a provider's deploy waits for the jobs that it would interrupt.
@@ -78,7 +79,7 @@ func (r *runner) awaitsConsumerJobs(ctx context.Context, s *step) (bool, error) 
 		}
 		r.usedByJobs = used
 	}
-	if !r.usedByJobs[provider{Module: s.Module, Node: s.Node}] || !r.cache.nodes[s.Node].Serves(s.Module) {
+	if !r.usedByJobs[plan.Provider{Module: s.Module, Node: s.Node}] || !r.cache.nodes[s.Node].Serves(s.Module) {
 		return false, nil
 	}
 	r.JobsSince = cmp.Or(r.JobsSince, r.now)
@@ -90,8 +91,8 @@ func (r *runner) awaitsConsumerJobs(ctx context.Context, s *step) (bool, error) 
 }
 
 // readProvidersOfJobs returns the replicas of providers to which a module with a running job is bound.
-func readProvidersOfJobs(ctx context.Context, q extension.Queryer) (map[provider]bool, error) {
-	used := map[provider]bool{}
+func readProvidersOfJobs(ctx context.Context, q extension.Queryer) (map[plan.Provider]bool, error) {
+	used := map[plan.Provider]bool{}
 	running, err := jobs.ActiveModules(ctx, q)
 	if err != nil {
 		return nil, err
@@ -104,10 +105,10 @@ func readProvidersOfJobs(ctx context.Context, q extension.Queryer) (map[provider
 		return nil, err
 	}
 	for node, modules := range running {
-		providers := providersOf(compose.Resolve(mesh, node))
+		providers := plan.ProvidersOf(compose.Resolve(mesh, node))
 		for _, module := range modules {
 			for _, p := range providers[module] {
-				used[provider{Module: p.Module, Node: p.Node}] = true
+				used[plan.Provider{Module: p.Module, Node: p.Node}] = true
 			}
 		}
 	}

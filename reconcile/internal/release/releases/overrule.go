@@ -9,8 +9,8 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/model/queue"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 )
 
 // overruledBy returns the unfinished releases that a new one overrules, oldest first.
@@ -35,7 +35,7 @@ func overruledBy(ctx context.Context, q extension.Queryer, later *release) (over
 }
 
 // versionsBeingReplaced returns the versions from before a module's unfinished deploys, or none if it has no such deploy.
-func versionsBeingReplaced(ctx context.Context, q extension.Queryer, module string) (versions, error) {
+func versionsBeingReplaced(ctx context.Context, q extension.Queryer, module string) (parts.Versions, error) {
 	overruled, err := overruledBy(ctx, q, newRelease(api.ReleaseIn{Module: module, Kind: api.ReleaseRollback}, ""))
 	if err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func versionsBeingReplaced(ctx context.Context, q extension.Queryer, module stri
 	before := maps.Clone(first.versions.Before)
 	for node, old := range first.versions.Before {
 		if next := first.versions.After[node].Manifest; next != old.Manifest {
-			maps.DeleteFunc(before, func(_ string, v splice.Version) bool { return v.Manifest == next })
+			maps.DeleteFunc(before, func(_ string, v parts.Version) bool { return v.Manifest == next })
 		}
 	}
 	return before, nil
@@ -92,7 +92,7 @@ func (r *runner) stopIfOverruled(ctx context.Context) error {
 }
 
 // describeOverruled adds to a plan the releases that it stops.
-func (p *planner) describeOverruled(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
+func (p *planned) describeOverruled(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) error {
 	if p.Kind != api.ReleaseRollback { // no other release overrules
 		return nil
 	}

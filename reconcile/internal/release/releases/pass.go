@@ -3,6 +3,7 @@ package releases
 import (
 	"context"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -11,11 +12,14 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
+	"github.com/mesh-control/mesh/schema"
 )
 
-// nodesPerQuery limits how many declarations are read or signed at a time.
+// nodesPerQuery limits how many declarations are signed at a time.
 const nodesPerQuery = 50
 
 // pass is one transaction's work on a release, or on all releases of a push.
@@ -26,8 +30,8 @@ type pass struct {
 	cache             *nodeCache
 	scanner           *scanner
 	routes            routing.Observer
-	facts             *meshFacts        // set while a push has releases to plan
-	usedByJobs        map[provider]bool // read on demand; see [readProvidersOfJobs]
+	facts             *plan.Mesh             // set while a push has releases to plan
+	usedByJobs        map[plan.Provider]bool // read on demand; see [readProvidersOfJobs]
 	unreachable, lost []string
 	outdated          []string // the nodes of a push's releases that have ended
 	unlocked          []string // the modules of the releases that have ended
@@ -36,6 +40,9 @@ type pass struct {
 func (s *service) newPass(ctx context.Context, tx pgx.Tx) (p *pass, err error) {
 	p = &pass{service: s, tx: tx, now: s.ext.Clock.Now(), cache: newNodeCache()}
 	p.scanner = newScanner(s.ext)
+	if err := delivery.CatchUp(ctx, tx); err != nil {
+		return nil, err
+	}
 	if p.unreachable, err = nodehealth.Unreachable(ctx, tx); err != nil {
 		return nil, err
 	}
@@ -133,4 +140,67 @@ func (p *pass) attempt(ctx context.Context, fn func(pgx.Tx) error) (failure stri
 		return failure, nil
 	}
 	return "", err
+}
+
+// nodeCache reads each node once in a transaction, however many releases concern it.
+type nodeCache struct {
+	nodes map[string]parts.Node // zero for a node that has left the mesh
+	// trouble holds what the nodes' reports show to be wrong; see [delivery.ReadTrouble]. It is never older than the entry in nodes.
+	trouble map[string]schema.Report
+}
+
+func newNodeCache() *nodeCache {
+	return &nodeCache{nodes: map[string]parts.Node{}, trouble: map[string]schema.Report{}}
+}
+
+// missingFrom returns the distinct names that have no entry in read.
+func missingFrom[V any](read map[string]V, names []string) []string {
+	return slices.DeleteFunc(distinct(names), func(name string) bool {
+		_, found := read[name]
+		return found
+	})
+}
+
+func (c *nodeCache) load(ctx context.Context, q extension.Queryer, names []string) error {
+	unread := missingFrom(c.nodes, names)
+	found, err := delivery.ReadPushedBriefly(ctx, q, unread)
+	if err != nil {
+		return err
+	}
+	for _, node := range unread {
+		c.put(node, found[node])
+	}
+	return nil
+}
+
+func (c *nodeCache) put(name string, node parts.Node) {
+	c.nodes[name] = node
+	delete(c.trouble, name)
+}
+
+func (c *nodeCache) get(ctx context.Context, q extension.Queryer, node string) (parts.Node, error) {
+	if err := c.load(ctx, q, []string{node}); err != nil {
+		return parts.Node{}, err
+	}
+	if !c.nodes[node].Exists() {
+		return parts.Node{}, api.NoNode(node)
+	}
+	return c.nodes[node], nil
+}
+
+// loadTrouble fills in c.trouble for the named nodes. The same query serves those in c.nodes, whose steps may need it next.
+func (c *nodeCache) loadTrouble(ctx context.Context, q extension.Queryer, names []string) error {
+	unread := missingFrom(c.trouble, names)
+	if len(unread) == 0 {
+		return nil
+	}
+	unread = append(unread, missingFrom(c.trouble, sortedKeys(c.nodes))...)
+	found, err := delivery.ReadTrouble(ctx, q, unread)
+	if err != nil {
+		return err
+	}
+	for _, node := range unread {
+		c.trouble[node] = found[node]
+	}
+	return nil
 }

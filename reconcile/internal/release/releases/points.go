@@ -3,7 +3,6 @@ package releases
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,12 +13,13 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/reconcile/internal/release/restorepoint"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // planPoints inserts a restore point before the module's release jobs, or before its first replica with a new build.
-func (p *planner) planPoints(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
+func (p *planned) planPoints(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
 	if p.Kind == api.ReleaseRollback {
 		return p.nameCrossedPoint(ctx, q, points)
 	}
@@ -91,20 +91,23 @@ func (r *release) mayLackPoint(point *plannedPoint) bool {
 }
 
 // describeDeploy also returns the index of the first step that can change the module's data. It reads nothing for a stateless module.
-func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, module string) (deploy restorepoint.Deploy, first int, err error) {
+func (p *planned) describeDeploy(
+	ctx context.Context, q extension.Queryer, module string,
+) (deploy restorepoint.Deploy, first int, err error) {
 	deploy = restorepoint.Deploy{Module: module, Budget: cmp.Or(time.Duration(p.BackupSeconds)*time.Second, api.DefaultBackupTimeout)}
 	var next string
 	var previous []string
 	for _, s := range p.steps {
 		t := p.Targets[s.Node]
 		isJob := s.Kind == api.StepJob && s.Module == module
-		replaces := s.Kind == api.StepReplica && t.changes(module) && t.state().Has(module)
-		if (!isJob && !replaces) || p.last[s.Node].Restored || !p.mayHaveData(module, s.Node) {
+		replaces := s.Kind == api.StepReplica && t.Changes(module) && t.State.Has(module)
+		if (!isJob && !replaces) || p.Nodes[s.Node].Restored || !p.mayHaveData(module, s.Node) {
 			continue
 		}
-		if next = t.state().Modules[module]; isJob {
+		next = t.State.Manifest(module)
+		if isJob {
 			deploy.Jobs = distinct(append(deploy.Jobs, s.Job))
-		} else if last := p.last[s.Node].Modules[module]; last != next && !slices.Contains(previous, last) {
+		} else if last := p.Nodes[s.Node].Manifest(module); last != next && !slices.Contains(previous, last) {
 			previous = append(previous, last)
 		}
 	}
@@ -116,7 +119,7 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 		if err != nil {
 			return deploy, 0, err
 		}
-		previous = []string{last.pick().Manifest}
+		previous = []string{last.Pick().Manifest}
 	}
 	documents, err := inventory.Documents(ctx, q, append(previous, next))
 	if err != nil {
@@ -136,21 +139,16 @@ func (p *planner) describeDeploy(ctx context.Context, q extension.Queryer, modul
 }
 
 // mayHaveData decides from the states that the planner has already read.
-func (p *planner) mayHaveData(module, node string) bool {
+func (p *planned) mayHaveData(module, node string) bool {
 	t := p.Targets[node]
-	hasLogin := slices.ContainsFunc(t.Providers[module], func(used provider) bool { return used.Grants })
+	hasLogin := slices.ContainsFunc(t.Providers[module], func(used plan.Provider) bool { return used.Grants })
 	hasFiles := func(r schema.Resource) bool { return r.Type == schema.TypeDirectory || writesData(r) }
-	return hasLogin || slices.ContainsFunc(t.state().ResourcesOf(module), hasFiles) || len(reportedVolumes(p.last[node].Report, module)) > 0
+	return hasLogin || slices.ContainsFunc(t.State.ResourcesOf(module), hasFiles) ||
+		len(plan.ReportedVolumes(p.Nodes[node].Report, module)) > 0
 }
 
 func writesData(r schema.Resource) bool {
 	return slices.ContainsFunc(r.Mounts, func(m schema.Mount) bool { return !m.ReadOnly && !m.Disposable })
-}
-
-// reportedVolumes includes the volumes for an image's VOLUME, which no manifest lists.
-func reportedVolumes(report schema.Report, module string) (volumes []schema.Volume) {
-	_ = json.Unmarshal(report.Inventory[schema.InventoryVolumes], &volumes) // a node may report none
-	return slices.DeleteFunc(volumes, func(v schema.Volume) bool { return v.Module != module })
 }
 
 // advancePoint starts or checks a restore point. The plan has promised it, so the release waits for it, and fails without it.

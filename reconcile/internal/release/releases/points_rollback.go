@@ -27,7 +27,7 @@ func findJobAndSave(r api.Release, module string) (job, save api.ReleaseStep) {
 
 // nameCrossedPoint names the restore point from before the first release job that a rollback crosses, or else from before the
 // first new build.
-func (p *planner) nameCrossedPoint(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
+func (p *planned) nameCrossedPoint(ctx context.Context, q extension.Queryer, points restorepoint.Service) error {
 	later, err := p.listCrossed(ctx, q)
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (p *planner) nameCrossedPoint(ctx context.Context, q extension.Queryer, poi
 
 // listCrossed returns the releases with a job or a point, since the last one of the rollback's version. A rollback that keeps the
 // config, or the present bindings, may yield a version that has never run. The last release of its build then counts.
-func (p *planner) listCrossed(ctx context.Context, q extension.Queryer) (later []api.Release, _ error) {
+func (p *planned) listCrossed(ctx context.Context, q extension.Queryer) (later []api.Release, _ error) {
 	keepsConfig := p.Rollback != nil && p.Rollback.KeepConfig
 	return store.Value[[]api.Release](ctx, q, "list the releases that the rollback of "+p.Module+" crosses", `
 SELECT to_jsonb(ARRAY(SELECT status FROM mesh.releases
@@ -64,7 +64,7 @@ WHERE $1 = ANY(locks) AND (status->'steps' @> '[{"kind": "job"}]' OR status->'st
   SELECT coalesce(max(id) FILTER (WHERE deployed.value = $2::jsonb AND NOT $3), max(id), 0)
   FROM mesh.releases, jsonb_each(nullif(versions->'after', 'null')) AS deployed
   WHERE module = $1 AND status->>'state' = 'succeeded' AND deployed.value->'manifest' = $2::jsonb->'manifest') ORDER BY id))`,
-		p.Module, p.versions.After.pick(), keepsConfig)
+		p.Module, p.versions.After.Pick(), keepsConfig)
 }
 
 // chooseCrossed returns the first release that ran a job, or else the first with a point. It has no steps if there is neither.

@@ -9,10 +9,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
-	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/protection"
-	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
-	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
+	"github.com/mesh-control/mesh/reconcile/internal/release/effects"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -26,22 +25,22 @@ func (r *release) hash() string {
 			text += "=" + r.versions.After[node].Digest()
 		}
 		if r.Kind == api.ReleaseDeploy { // so that no route is opened after the review
-			text += protection.Fingerprint(r.Targets[node].state().ResourcesOf(r.Module))
+			text += protection.Fingerprint(r.Targets[node].State.ResourcesOf(r.Module))
 		}
 	}
 	return schema.Digest([]byte(text))
 }
 
 // describe returns the plan for an operator to review.
-func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []api.Blocked) (api.ReleasePlan, error) {
+func (p *planned) describe(ctx context.Context, q extension.Queryer) (api.ReleasePlan, error) {
 	plan := api.ReleasePlan{
 		Module: p.Module, Kind: p.Kind, Manifest: p.Manifest, Previous: p.Previous,
-		Nodes: append([]string{}, sortedKeys(p.versions.After)...), Steps: []api.ReleaseStep{}, Blocked: blocked,
+		Nodes: append([]string{}, sortedKeys(p.versions.After)...), Steps: []api.ReleaseStep{}, Blocked: p.blocked,
 	}
 	if !p.isPart() { // a push has a hash for each node
 		plan.Hash = p.hash()
 	}
-	if len(blocked) > 0 {
+	if len(p.blocked) > 0 {
 		return plan, nil
 	}
 	if err := p.describeInputs(ctx, q, &plan); err != nil {
@@ -51,9 +50,10 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 	if err := p.describeChangedVariables(ctx, q, &plan); err != nil {
 		return plan, err
 	}
+	describer := effects.New(q)
 	for _, s := range p.steps {
 		if s.Kind != api.StepJob && s.Kind != api.StepSave && !p.isPart() { // a push's plan has the changes by node
-			update, err := delivery.DescribeUpdate(ctx, q, p.last[s.Node], p.apply(s, p.last[s.Node].State))
+			update, err := describer.Describe(ctx, p.Nodes[s.Node], p.apply(s, p.Nodes[s.Node].Set))
 			if err != nil {
 				return plan, err
 			}
@@ -64,27 +64,23 @@ func (p *planner) describe(ctx context.Context, q extension.Queryer, blocked []a
 		plan.Steps = append(plan.Steps, s.ReleaseStep)
 	}
 	plan.Warnings = distinct(slices.Concat(plan.Warnings, p.warnings()))
-	if hold := p.findHold(p.holds); hold != nil {
+	if hold := p.findHold(p.Holds); hold != nil {
 		plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: "the release waits for " + hold.String() + ", and is then planned again"})
 		return plan, nil
 	}
-	plan.Stopped = slices.Contains(p.stopped, p.Module)
+	plan.Stopped = slices.Contains(p.Stopped, p.Module)
 	if !plan.Stopped {
 		return plan, nil
 	}
-	incomplete, err := inventory.IncompleteData(ctx, q)
-	if err != nil {
-		return plan, err
-	}
 	until := "mesh start " + p.Module
-	if incomplete[p.Module] != nil {
+	if p.Incomplete[p.Module] != nil {
 		until = "it has its data; see mesh doctor"
 	}
 	plan.Warnings = append(plan.Warnings, api.PlanWarning{Module: p.Module, Message: p.Module + " stays stopped until " + until})
 	return plan, nil
 }
 
-func (p *planner) describeChangedVariables(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) (err error) {
+func (p *planned) describeChangedVariables(ctx context.Context, q extension.Queryer, plan *api.ReleasePlan) (err error) {
 	if plan.Kind != api.ReleaseDeploy || plan.Manifest == "" {
 		return nil
 	}
@@ -99,12 +95,12 @@ func (p *planner) describeChangedVariables(ctx context.Context, q extension.Quer
 }
 
 // warnOfMissingLimits explains a request for memory or CPU that the operator may take for a limit.
-func (p *planner) warnOfMissingLimits(place *api.PlaceIn) []api.PlanWarning {
+func (p *planned) warnOfMissingLimits(place *api.PlaceIn) []api.PlanWarning {
 	if place == nil || place.Wanted == nil {
 		return nil
 	}
-	for _, node := range p.replicas(p.Module) {
-		for _, r := range p.Targets[node].state().ResourcesOf(p.Module) {
+	for _, node := range p.replicas {
+		for _, r := range p.Targets[node].State.ResourcesOf(p.Module) {
 			reserved, limits := place.Wanted.Resources, cmp.Or(r.Limits, &schema.Limits{})
 			unlimited := (reserved.Memory > 0 && limits.Memory == 0) || (reserved.CPU > 0 && limits.CPUs == 0)
 			if r.Type == schema.TypeContainer && unlimited {
@@ -118,7 +114,7 @@ func (p *planner) warnOfMissingLimits(place *api.PlaceIn) []api.PlanWarning {
 	return nil
 }
 
-func (p *planner) warnings() []api.PlanWarning {
+func (p *planned) warnings() []api.PlanWarning {
 	var all []api.PlanWarning
 	warn := func(message, remedy string) {
 		all = append(all, api.PlanWarning{Module: p.Module, Message: message, Remedy: remedy})
@@ -126,20 +122,21 @@ func (p *planner) warnings() []api.PlanWarning {
 	for _, message := range p.Warnings {
 		warn(message, "")
 	}
-	if p.Kind == api.ReleaseRollback && p.versions.Before.pick().Config.Own != p.versions.After.pick().Config.Own {
+	if p.Kind == api.ReleaseRollback && p.versions.Before.Pick().Config.Own != p.versions.After.Pick().Config.Own {
 		warn("the rollback also restores that release's config, which later deploys keep", "to keep the deployed config, add --keep-config")
 	}
 	for _, s := range p.steps {
-		if s.Kind != api.StepSave && !p.reachable(s.Node) {
+		if s.Kind != api.StepSave && !p.Reachable(s.Node) {
 			warn(s.Node+" is unreachable, and applies its changes when it returns", "")
 		}
 	}
-	for _, node := range p.replicas(p.Module) {
-		state := p.Targets[node].state()
-		if p.Kind == api.ReleaseRollback && len(jobs.ReleaseJobs(p.Module, slices.Concat(state.Resources, p.last[node].Resources))) > 0 {
+	for _, node := range p.replicas {
+		state := p.Targets[node].State
+		hasJobs := plan.HasReleaseJobs(state, p.Module) || plan.HasReleaseJobs(p.Nodes[node].Set, p.Module)
+		if p.Kind == api.ReleaseRollback && hasJobs {
 			warn("a rollback neither undoes nor reruns release jobs", "the earlier version must work with the data as it is now")
 		}
-		if pin := rollbackPin(state, p.Module); pin != nil && p.Kind == api.ReleaseDeploy && !p.KeepBuild {
+		if pin := plan.RollbackPin(state, p.Module); pin != nil && p.Kind == api.ReleaseDeploy && !p.KeepBuild {
 			warn(p.Module+" is "+pin.String(), "to deploy the newest build anyway: mesh deploy "+p.Module+" --retry")
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // provesVersion reports whether the release follows the rule of this file: a replica that was sent the version uses up its batch
 // until it is ready now, and the release fails if it is failing. A rollback, scale or restore returns to a version that has worked.
 func (r *release) provesVersion() bool {
-	return r.Kind == api.ReleaseDeploy && !r.WithData && !r.Part.Whole
+	return r.request().ProvesVersion()
 }
 
 // admitSteps returns those of the next steps that may run now. It returns ok=false if the release must wait, or has changed its plan.
@@ -134,12 +134,12 @@ func (r *release) skipReplica(s *step, cause string) {
 
 // skipIfDeparted skips a step whose node has been forgotten or suspended since the plan. The steps on which others depend fail instead.
 func (r *runner) skipIfDeparted(s *step) {
-	skippable := s.Kind == api.StepRestore || s.cleansUp() || (s.Kind == api.StepReplica && r.Kind != api.ReleaseScale)
-	if !s.open() || !skippable || r.WithData || s.Joint || s.Module == dbcluster.Module {
+	skippable := s.Kind == api.StepRestore || s.CleansUp() || (s.Kind == api.StepReplica && r.Kind != api.ReleaseScale)
+	if !s.Open() || !skippable || r.WithData || s.Joint || s.Module == dbcluster.Module {
 		return
 	}
 	switch last := r.cache.nodes[s.Node]; {
-	case last == nil:
+	case !last.Exists():
 		s.State = api.StepSkipped
 		s.Message = "the node has left the mesh"
 	case last.Suspended != "" && s.Generation == 0 && s.Kind == api.StepReplica:
@@ -181,8 +181,8 @@ func (r *release) changedProcesses(s step, report schema.Report) (statuses []sch
 	if !slices.ContainsFunc(report.Resources, func(status schema.ResourceStatus) bool { return schema.ModuleOf(status.ID) == s.Module }) {
 		return nil
 	}
-	next := r.Targets[s.Node].state()
-	changes := compose.Diff(&schema.Declaration{Resources: s.before().ResourcesOf(s.Module)}, &schema.Declaration{Resources: next.ResourcesOf(s.Module)})
+	next := r.Targets[s.Node].State
+	changes := compose.Diff(onlyResources(s.Before, s.Module), onlyResources(next, s.Module))
 	for _, status := range report.Resources {
 		resource, _ := next.Resource(status.ID)
 		hasChanged := slices.ContainsFunc(changes, func(change api.Change) bool { return change.Resource == status.ID })

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/access/requesters"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
@@ -21,7 +21,7 @@ type pushProgress struct {
 	Wave        int                 `json:"wave"`
 	Later       []map[string]string `json:"later,omitempty"`
 	SoakSeconds *int                `json:"soakSeconds,omitempty"` // see [api.PushIn.SoakSeconds]
-	// Detached is set for an [api.PushWorkflow], which waits for its last wave too. Paused ends it after the current one.
+	// Detached is set for the push of a rollout, which waits for its last wave too. Paused ends it after the current one.
 	Detached bool          `json:"detached,omitempty"`
 	WaveSoak time.Duration `json:"waveSoak,omitempty"`
 	Paused   bool          `json:"paused,omitempty"`
@@ -33,12 +33,12 @@ type pushProgress struct {
 
 // pushedNode holds the changes to a node that belong to no release.
 type pushedNode struct {
-	Hash  string `json:"hash"` // of the reviewed declaration, without the changes that are held back
+	Hash  string `json:"hash"` // the [parts.Set.Digest] of the reviewed parts, without those that are held back
 	Whole bool   `json:"whole,omitempty"`
 	// Sections is sent first, and is nil afterwards. Rest is sent last.
-	Sections *splice.State `json:"sections,omitempty"`
-	Rest     splice.Rest   `json:"rest,omitzero"`
-	Retry    []string      `json:"retry,omitempty"`
+	Sections *parts.Set `json:"sections,omitempty"`
+	Rest     rest       `json:"rest,omitzero"`
+	Retry    []string   `json:"retry,omitempty"`
 	// Step is the index of the node's entry in the plan, which has the last generation that the push has sent.
 	Step      int       `json:"step"`
 	Completed time.Time `json:"completed,omitzero"` // when Rest was sent
@@ -113,18 +113,19 @@ func (p *pushRunner) startWave(ctx context.Context, w *wave) error {
 	if err := delivery.ForgetRejections(ctx, own.tx, retried...); err != nil {
 		return err
 	}
-	var parts []*release
+	var started []*release
 	for _, module := range sortedKeys(w.parts) {
 		w.parts[module].Push = own.ID
 		w.parts[module].Part.Soaked = slices.ContainsFunc(own.Parts, func(earlier api.PushPart) bool {
 			return earlier.Module == module && earlier.State == api.ReleaseSucceeded
 		})
-		parts = append(parts, w.parts[module])
+		w.parts[module].inline = own.inline
+		started = append(started, w.parts[module])
 	}
-	if err := insertRows(ctx, own.tx, parts...); err != nil {
+	if err := insertRows(ctx, own.tx, started...); err != nil {
 		return err
 	}
-	for _, r := range parts {
+	for _, r := range started {
 		p.addPart(own.newRunner(r))
 		own.Parts = append(own.Parts, summarise(r.Release))
 	}
@@ -185,7 +186,7 @@ type milestone struct {
 }
 
 func (r *release) milestone() milestone {
-	return milestone{r.State, r.Failure, slices.IndexFunc(r.Plan, step.open), r.delivered(), r.isSoaking()}
+	return milestone{r.State, r.Failure, slices.IndexFunc(r.Plan, step.Open), r.delivered(), r.isSoaking()}
 }
 
 // preload reads in a few queries what the releases would each read for themselves.
@@ -203,11 +204,11 @@ func (p *pushRunner) preload(ctx context.Context) (err error) {
 		}
 	}
 	if len(unplanned) > 0 {
-		if own.facts, err = readMeshFacts(ctx, own.tx, distinct(unplanned)); err != nil {
+		if own.facts, err = readMesh(ctx, own.tx); err != nil {
 			return err
 		}
 	}
-	if err := own.cache.load(ctx, own.tx, awaited); err != nil {
+	if err := own.cache.load(ctx, own.tx, append(awaited, unplanned...)); err != nil {
 		return err
 	}
 	if !late {
@@ -257,7 +258,7 @@ func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool)
 	s.Whole = n.Whole
 	if sections := n.Sections; sections != nil && (complete || !n.Whole) {
 		n.Sections = nil
-		out.add(change{owner: p.own, step: &s, edit: func(state splice.State) splice.State { return state.WithSections(*sections) }})
+		out.add(change{owner: p.own, step: &s, edit: func(state parts.Set) parts.Set { return state.WithSections(*sections) }})
 	}
 	if !complete {
 		return
@@ -265,12 +266,12 @@ func (p *pushRunner) addOwnChanges(out *sendQueue, n *pushedNode, complete bool)
 	n.Completed = p.own.now
 	entry.State = api.StepDone
 	last := p.own.cache.nodes[entry.Node]
-	if !n.Whole && entry.Generation > 0 && len(n.Retry) == 0 && last != nil && last.Hash == n.Hash {
+	if !n.Whole && entry.Generation > 0 && len(n.Retry) == 0 && last.Digest() == n.Hash {
 		return
 	}
 	out.add(change{
 		owner: p.own, step: &s, retry: slices.DeleteFunc(n.Retry, p.order.hasFailed),
-		edit: func(state splice.State) splice.State { return state.WithRest(n.Rest, p.order.hasFailed) },
+		edit: func(state parts.Set) parts.Set { return n.Rest.apply(state, p.order.hasFailed) },
 	})
 	n.Retry = nil
 }

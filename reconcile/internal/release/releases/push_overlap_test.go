@@ -71,7 +71,6 @@ func TestLaterWaveDoesNotStart(t *testing.T) {
 	}
 }
 
-// Such a release is stored in another form.
 func TestPushRollsBackAModuleWithManyReplicas(t *testing.T) {
 	l := newLab(t)
 	l.perModule = true
@@ -97,10 +96,11 @@ func TestPushRollsBackAModuleWithManyReplicas(t *testing.T) {
 				t.Errorf("%d releases have resources in %s, want %d", got, column, want)
 			}
 		}
-		wantStoredWith("convert_from(states, 'UTF8')", 2)
-		wantStoredWith("progress->'large'->'targets'", 0)
+		const storedParts = "ARRAY(SELECT body FROM mesh.parts WHERE digest = ANY(parts) AND body LIKE '%/run%')"
+		wantStoredWith("replace("+storedParts+`::text, '\', '')`, 2)
+		wantStoredWith("progress", 0)
 		l.wantParts(l.runUntil(id, -1), want)
-		wantStoredWith("convert_from(states, 'UTF8')", 0)
+		wantStoredWith("replace("+storedParts+`::text, '\', '')`, 0)
 	}
 	push("1", "blog succeeded, wiki succeeded")
 	for _, plan := range reconciletest.Do(l.Mesh, api.DeliveryPlan, api.PlanIn{Nodes: nodes}).Nodes {
@@ -126,7 +126,7 @@ func TestPushRollsBackAModuleWithManyReplicas(t *testing.T) {
 	}
 }
 
-// Each release numbers its own stored states, so the newer one must copy those that it inherits.
+// Each release numbers its own parts, so the newer one must copy those that it inherits.
 func TestLargePushThatOverrulesAnotherReturnsToTheLastSuccess(t *testing.T) {
 	l := newLab(t)
 	l.perModule = true

@@ -62,7 +62,7 @@ func (p *pushRunner) noteProgress(r *runner) {
 	}
 	p.order.failed[r.Module] = true
 	for node, t := range r.Targets {
-		if failure, found := r.failureOn(node); found && t.changes(r.Module) {
+		if failure, found := r.failureOn(node); found && t.Changes(r.Module) {
 			p.noteFailure(failure)
 		}
 	}
@@ -104,7 +104,7 @@ func (p *pushRunner) noteSent(node string, changes []change) {
 	for _, c := range changes {
 		entry.Generation = max(entry.Generation, c.step.Generation)
 		last := p.own.cache.nodes[node]
-		if c.owner != p.own || c.step.refused == "" || last == nil { // a node that has left the mesh is skipped
+		if c.owner != p.own || c.step.refused == "" || !last.Exists() { // a node that has left the mesh is skipped
 			continue
 		}
 		entry.Message = c.step.refused
@@ -187,6 +187,11 @@ func (p *pushRunner) finish(ctx context.Context) error {
 	own.State = api.ReleaseSucceeded
 	if len(causes) > 0 {
 		own.State = api.ReleaseFailed
+	}
+	if p.Detached {
+		if err := wakeRollouts(ctx, own.ext, own.tx); err != nil {
+			return err
+		}
 	}
 	return delivery.RecordPushFailures(ctx, own.tx, own.ID, p.Failures)
 }

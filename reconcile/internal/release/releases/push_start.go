@@ -9,39 +9,83 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/access/requesters"
-	"github.com/mesh-control/mesh/reconcile/internal/contract/parent"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/schema"
 )
 
-// StartPush implements [delivery.Releaser]. A small push takes its first steps in the caller's transaction.
-func (s *service) StartPush(ctx context.Context, c *extension.MethodContext, in api.PushIn) ([]api.NodePush, error) {
+// pushPlans pushes to the nodes in in.Plans. It skips any node whose plan has changed, and continues with the others.
+func (s *service) pushPlans(ctx context.Context, c *extension.MethodContext, in api.PushIn) (api.PushOut, error) {
+	out := api.PushOut{Nodes: []api.NodePush{}}
+	if len(in.Plans) == 0 {
+		return out, &api.Error{Code: api.CodeInvalidInput, Message: "no plan was given", Remedy: "mesh push --behind, or mesh push NODE"}
+	}
 	waves, err := splitWaves(in)
 	if err != nil {
-		return nil, err
+		return out, err
 	}
 	if err := validateSoak(in.SoakSeconds); err != nil {
-		return nil, err
+		return out, err
 	}
-	results, _, err := s.startPush(ctx, c, in, waves, &pushProgress{Whole: in.Whole, SoakSeconds: in.SoakSeconds})
-	return results, err
+	if out.Nodes, _, err = s.startPush(ctx, c, in, waves, &pushProgress{Whole: in.Whole, SoakSeconds: in.SoakSeconds}); err != nil {
+		return out, err
+	}
+	if selected := c.Parent.Selection; selected != nil {
+		if err := selected.OnPush(c.Tx, out.Nodes); err != nil {
+			return out, err
+		}
+	}
+	return out, publishHeldBack(ctx, c, out.Nodes)
 }
 
-// startPush returns the nodes' results and the push's ID, which is 0 if it was sent at once. It completes progress.
+// sendAtOnce sends each admitted node all its reviewed parts, without releases.
+func (s *service) sendAtOnce(ctx context.Context, c *extension.MethodContext, reviewed []plan.Reviewed) (results []api.NodePush, _ error) {
+	var retried []string
+	for batch := range slices.Chunk(reviewed, nodesPerQuery) {
+		var updates []delivery.Update
+		for _, n := range batch {
+			if n.Result.State == api.NodePushed {
+				updates = append(updates, delivery.Update{Node: n.Last.Node, Changes: parts.Diff(n.Last.Set, n.Next), Retry: n.Retry, Whole: true})
+				retried = append(retried, n.Retry...)
+			}
+		}
+		sent, err := s.delivery.Send(ctx, c.Context, c.Tx, delivery.Origin{By: c.Caller.Name}, updates...)
+		if err != nil {
+			return nil, err
+		}
+		for _, n := range batch {
+			if now, wasSent := sent[n.Result.Node]; wasSent {
+				n.Result.Generation = now.Generation
+				n.Result.Again = now.Generation == n.Last.Generation && now.Epoch == n.Last.Epoch
+			}
+			results = append(results, n.Result)
+		}
+	}
+	return results, delivery.ForgetRejections(ctx, c.Tx, retried...)
+}
+
+// startPush returns the nodes' results and the push's ID, which is 0 if it was sent at once. It completes progress. A small
+// push takes its first steps in the caller's transaction.
 func (s *service) startPush(
 	ctx context.Context, c *extension.MethodContext, in api.PushIn, waves []map[string]string, progress *pushProgress,
 ) (_ []api.NodePush, id int64, err error) {
-	if waves, err = s.arrangeWaves(ctx, c.Tx, waves, in.Retry); err != nil {
+	if err := inventory.LockAssignments(ctx, c.Tx); err != nil { // releases take this lock too
 		return nil, 0, err
 	}
-	in.Plans = waves[0]
-	d, err := s.prepareWave(ctx, c.Tx, in, c.Parent.Selection, c.Caller.Name)
+	selection := selectionOf(c, nil, in.Retry)
+	selection.IsRollout = progress.Detached
+	reviewed, waves, err := reviewWaves(ctx, c.Tx, selection, waves, in.Exact)
+	if err != nil {
+		return nil, 0, err
+	}
+	d, err := s.prepareWave(ctx, c.Tx, in, reviewed, c.Caller.Name)
 	if err != nil {
 		return nil, 0, err
 	}
 	if len(waves) == 1 && len(d.parts) == 0 && !d.leavesGrants && !progress.Detached {
-		results, err := s.delivery.PushAtOnce(ctx, c, in.Plans, in.Retry)
+		results, err := s.sendAtOnce(ctx, c, reviewed.nodes)
 		return results, 0, err
 	}
 	if progress.Requester, err = requesters.New(ctx, c.Tx, c.Caller); err != nil {
@@ -52,7 +96,7 @@ func (s *service) startPush(
 	own := newRelease(api.ReleaseIn{Kind: api.ReleasePush, Retry: in.Retry, NoBackup: in.NoBackup}, c.Caller.Name)
 	own.State = api.ReleaseRunning
 	own.locks = []string{}
-	own.Targets = map[string]target{}
+	own.Targets = map[string]plan.Target{}
 	own.Pushing = progress
 	if err := s.insert(ctx, c.Tx, own); err != nil {
 		return nil, 0, err
@@ -108,7 +152,7 @@ func reserveGenerations(ctx context.Context, tx pgx.Tx, push *release, results [
 	return results, nil
 }
 
-// wave is a division that is ready to start.
+// wave is one that is ready to start.
 type wave struct {
 	results []api.NodePush
 	parts   map[string]*release
@@ -118,39 +162,42 @@ type wave struct {
 	cache        *nodeCache // is current
 }
 
-func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, selected *parent.Selection, by string) (*wave, error) {
-	reviewed, err := s.delivery.ReadSelected(ctx, tx, selected, in.Plans, in.Retry)
+func (s *service) prepareWave(ctx context.Context, tx pgx.Tx, in api.PushIn, reviewed review, by string) (*wave, error) {
+	push, drafted, err := reviewed.draftReleases(ctx, tx, in, by)
 	if err != nil {
 		return nil, err
 	}
-	d, err := divide(ctx, tx, in, reviewed, by)
-	if err != nil {
-		return nil, err
-	}
-	w := &wave{results: d.results, parts: d.parts, nodes: map[string]*pushedNode{}, cache: d.newCache()}
+	w := &wave{parts: drafted, nodes: map[string]*pushedNode{}, cache: reviewed.newCache()}
 	busy, err := s.makeWay(ctx, tx, w)
 	if err != nil {
 		return nil, err
 	}
-	for node, n := range d.nodes {
-		if !n.named {
-			continue
+	for _, n := range reviewed.nodes {
+		w.results = append(w.results, n.Result)
+		if n.Result.State == api.NodePushed {
+			w.addNode(n, push.Whole[n.Result.Node], busy)
 		}
-		last, next := n.Last.State.Expand(), n.Next.Expand()
-		rest := splice.RestOf(last, next, n.Changed)
-		rest.Grants = slices.DeleteFunc(rest.Grants, func(id string) bool {
-			grant, _ := schema.ParseGrantID(id)
-			if r := d.parts[grant.Consumer]; r != nil && r.Targets[grant.Node].changes(grant.Consumer) {
-				_, stays := next.Resource(id)
-				return !stays && !n.whole // only its release knows when the login is unused
-			}
-			left := busy[grant.Consumer] && !n.whole
-			w.leavesGrants = w.leavesGrants || left
-			return left
-		})
-		w.nodes[node] = &pushedNode{Hash: next.Hash, Whole: n.whole, Sections: splice.ChangedSections(last, next), Rest: rest, Retry: n.Retry}
 	}
 	return w, nil
+}
+
+// addNode notes the changes of a node that belong to no release. busy has the modules with unfinished releases.
+func (w *wave) addNode(n plan.Reviewed, whole bool, busy map[string]bool) {
+	own := &pushedNode{Hash: n.Next.Digest(), Whole: whole, Rest: restOf(n.Last.Set, n.Next, n.Changed), Retry: n.Retry}
+	if !parts.SameSections(n.Last.Set, n.Next) {
+		own.Sections = new(parts.Set{}.WithSections(n.Next))
+	}
+	own.Rest.Grants = slices.DeleteFunc(own.Rest.Grants, func(id string) bool {
+		grant, _ := schema.ParseGrantID(id)
+		if r := w.parts[grant.Consumer]; r != nil && r.Targets[grant.Node].Changes(grant.Consumer) {
+			_, stays := n.Next.Resource(id)
+			return !stays && !whole // only its release knows when the login is unused
+		}
+		left := busy[grant.Consumer] && !whole
+		w.leavesGrants = w.leavesGrants || left
+		return left
+	})
+	w.nodes[n.Result.Node] = own
 }
 
 // makeWay ends the earlier releases of a wave's modules that only wait for whole nodes, so that a corrected push can interrupt a

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 )
 
@@ -68,12 +69,12 @@ func TestPushDoesNotRepeatFailedVersion(t *testing.T) {
 		l.finish(l.start(api.ReleaseIn{Module: "shop", Kind: api.ReleaseScale}), api.ReleaseSucceeded)
 	}
 	l.log = nil
-	if held := l.push("n1").Blocked; len(held) != 1 || held[0].Reason != delivery.RolledBack {
+	if held := l.push("n1").Blocked; len(held) != 1 || held[0].Reason != plan.RolledBack {
 		t.Fatalf("held back = %+v, want the failed version of shop", held)
 	}
 	why := reconciletest.Do(l.Mesh, api.ModuleWhy, api.WhyIn{Module: "shop", Node: "n1"})
 	if !slices.ContainsFunc(why.Facts, func(f api.Fact) bool {
-		return f.Reason == delivery.RolledBack && strings.Contains(f.Message, "unhealthy")
+		return f.Reason == plan.RolledBack && strings.Contains(f.Message, "unhealthy")
 	}) {
 		t.Errorf("why = %+v, want the cause of the failed release", why)
 	}

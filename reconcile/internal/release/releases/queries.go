@@ -11,6 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
 // labelledReleases is how many of a module's releases its log lines can be attributed to.
@@ -45,7 +47,7 @@ SELECT jsonb_agg(status ORDER BY id) FROM (SELECT id, status FROM mesh.releases 
 
 // DeployedConfigs returns the distinct revisions of a module's config in its nodes' last pushed declarations.
 func DeployedConfigs(ctx context.Context, q extension.Queryer, module string) (revisions []int, _ error) {
-	declared, err := declaredVersions(ctx, q, module)
+	declared, err := delivery.SentVersions(ctx, q, module)
 	for _, version := range declared {
 		revisions = append(revisions, version.Config.Own)
 	}
@@ -86,4 +88,19 @@ func TookEffect(ctx context.Context, q extension.Queryer, id int64) (bool, error
 	replaced := slices.ContainsFunc(status.Steps, func(s api.ReleaseStep) bool { return s.Kind == api.StepReplica && s.State == api.StepDone })
 	restored := slices.ContainsFunc(status.Steps, func(s api.ReleaseStep) bool { return s.Kind == api.StepRestore })
 	return replaced && !restored, nil
+}
+
+// DeployedManifests returns the distinct digests of a module's manifests in its nodes' last pushed declarations.
+func DeployedManifests(ctx context.Context, q extension.Queryer, module string) (digests []string, _ error) {
+	declared, err := delivery.SentVersions(ctx, q, module)
+	for _, version := range declared {
+		digests = append(digests, version.Manifest)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(digests))), err
+}
+
+// UnfinishedModules returns the sorted names of the modules that have a queued or running release.
+func UnfinishedModules(ctx context.Context, q inventory.Queryer) (modules []string, _ error) {
+	return store.Value[[]string](ctx, q, "list the modules with unfinished releases",
+		`SELECT array_agg(DISTINCT module COLLATE "C" ORDER BY module COLLATE "C") FROM mesh.releases WHERE finished_at IS NULL AND module <> ''`)
 }

@@ -5,12 +5,11 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/compose"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 )
 
 // release is a row of mesh.releases.
@@ -20,7 +19,8 @@ type release struct {
 	locks    []string
 	versions versionChange
 	planned  bool     // the versions are final, and have been stored
-	lines    [][]byte // the column states; see [lazyState]
+	parts    partList // the column parts
+	inline   bool     // it is stored in the form of release 0.6; see inline.go
 }
 
 // progress is the state that only an unfinished release needs.
@@ -31,9 +31,9 @@ type progress struct {
 	Build     string   `json:"build,omitempty"`     // see [api.ReleaseIn.Manifest]
 	KeepBuild bool     `json:"keepBuild,omitempty"` // see [api.ReleaseIn.KeepBuild]
 	// StopsOrStarts is set if the request stopped or started the module.
-	StopsOrStarts bool     `json:"stopsOrStarts,omitempty"`
-	WithData      bool     `json:"withData,omitempty"` // see [api.ReleaseWorkflow.WithData]
-	Restored      versions `json:"restored,omitempty"` // see [Restore.Versions]
+	StopsOrStarts bool           `json:"stopsOrStarts,omitempty"`
+	WithData      bool           `json:"withData,omitempty"` // see [api.ReleaseWorkflow.WithData]
+	Restored      parts.Versions `json:"restored,omitempty"` // see [Restore.Versions]
 	// KeepsProtection is set for a deploy whose plan nobody reviews, which must not loosen its routes; see package protection.
 	KeepsProtection bool `json:"keepsProtection,omitempty"`
 	// carriesChange is set for a draft that includes a change of its operation, such as a config variable.
@@ -51,10 +51,10 @@ type progress struct {
 	// Requested is the manifest that the request was for, if the release must be drafted again when its turn comes.
 	Requested string `json:"requested,omitempty"`
 	// Targets holds the affected nodes. It is nil until the release has been drafted.
-	Targets map[string]target `json:"targets"`
-	Plan    []step            `json:"plan"`
-	Failure string            `json:"failure,omitempty"`
-	Scans   scans             `json:"scans,omitzero"`
+	Targets map[string]plan.Target `json:"targets"`
+	Plan    []step                 `json:"plan"`
+	Failure string                 `json:"failure,omitempty"`
+	Scans   scans                  `json:"scans,omitzero"`
 	// RoutingSince is when the release began to wait for the ingresses; zero if it is not waiting.
 	RoutingSince time.Time `json:"routingSince,omitzero"`
 
@@ -81,76 +81,19 @@ type progress struct {
 	// Inherited holds the steps that undo the releases which this one has overruled; see [runner.handOver].
 	Inherited []step `json:"inherited,omitempty"`
 
-	Part    part          `json:"part,omitzero"`
+	Part    plan.Part     `json:"part,omitzero"`
 	Pushing *pushProgress `json:"pushing,omitempty"` // only for a push itself
-}
-
-// target is the state from which a release copies changes to a node.
-type target struct {
-	State *lazyState `json:"state"`
-	// Modules lists the modules to add, update or remove here. It is empty on a node that only hosts a provider.
-	Modules []string `json:"modules,omitempty"`
-	// Whole is set if a push sends the node its whole declaration. Early lists the providers that change in it, which the release may
-	// need before that.
-	Whole bool     `json:"whole,omitempty"`
-	Early []string `json:"early,omitempty"`
-	// JointOrder is set if the module changes together with its partners here. They all visit such nodes in this order.
-	JointOrder int                   `json:"jointOrder,omitempty"`
-	Providers  map[string][]provider `json:"providers,omitempty"` // by consumer
-	Blocked    []api.Blocked         `json:"blocked,omitempty"`
-	// NoRegistry is set if State omits the node's access to the registry and the broker, because the push sends that itself.
-	NoRegistry bool `json:"noRegistry,omitempty"`
-}
-
-func (t target) state() splice.State { return t.State.get() }
-
-// withRegistry returns a node's state with the target's access to the registry and the broker.
-func (t target) withRegistry(state splice.State) splice.State {
-	if t.NoRegistry {
-		return state
-	}
-	return state.WithRegistry(t.state())
-}
-
-func (t target) changes(module string) bool { return slices.Contains(t.Modules, module) }
-
-// updates reports whether the release may replace the version of a module that the node has.
-func (t target) updates(module string) bool {
-	return t.changes(module) || slices.Contains(t.Early, module)
-}
-
-type provider struct {
-	Module string `json:"module"`
-	Node   string `json:"node"`
-	Grants bool   `json:"grants,omitempty"` // it creates an account for each consumer
-}
-
-func providersOf(resolution compose.Resolution) map[string][]provider {
-	all := map[string][]provider{}
-	for _, placed := range resolution.Modules {
-		module := placed.Assignment.Module
-		for _, provision := range sortedKeys(placed.Bindings) {
-			if b := placed.Bindings[provision]; b.Node != "" && b.Module != module {
-				for node := range strings.FieldsSeq(cmp.Or(b.Members, b.Node)) {
-					all[module] = append(all[module], provider{Module: b.Module, Node: node, Grants: b.Grants != ""})
-				}
-			}
-		}
-	}
-	return all
 }
 
 // step is a planned change and its progress.
 type step struct {
-	api.ReleaseStep
-	// Install is set if the step copies the module itself, and not only grants.
-	Install bool `json:"install,omitempty"`
-	// Grants lists the grants to copy or revoke.
-	Grants []string `json:"grants,omitempty"`
-	// Generations is set if the step tells a provider that the module's data has arrived on its node.
-	Generations bool `json:"generations,omitempty"`
-	// Optional is set if the release continues when the node is unreachable.
-	Optional bool `json:"optional,omitempty"`
+	plan.Step
+	// Before holds the module and grants that the step replaced.
+	Before parts.Set `json:"before,omitzero"`
+	// Undoes is set for an inherited step; see [release.contentToUndo].
+	Undoes string `json:"undoes,omitempty"`
+	// Save is set if the step writes a restore point.
+	Save *plannedPoint `json:"save,omitempty"`
 	// Unconfirmed is set if the step undoes a change that the node never confirmed. Such a node may be stuck, so the
 	// other replicas wait for it only briefly.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
@@ -160,37 +103,16 @@ type step struct {
 	Confirmed bool         `json:"confirmed,omitempty"`
 	Restarts  int          `json:"restarts,omitempty"`
 	Soak      *reportTimer `json:"soak,omitempty"`
-	// NoGuests is set once the step is known to have no VM. Checking it then does not decode its target.
-	NoGuests bool `json:"noGuests,omitempty"`
-	// Undoes is set for an inherited step; see [release.contentToUndo].
-	Undoes string `json:"undoes,omitempty"`
 	// JobStarted is set if a job was running when its node became unreachable.
-	JobStarted bool `json:"jobStarted,omitempty"`
-	// Member is set if the step changes the grants of a member of postgres-cluster. Spare of the members' steps may fail.
-	Member bool `json:"member,omitempty"`
-	Spare  int  `json:"spare,omitempty"`
-	// Together and Alone override whether the step runs at the same time as its neighbours; see [planner.orderMembers].
-	Together bool `json:"together,omitempty"`
-	Alone    bool `json:"alone,omitempty"`
-	// Save is set if the step writes a restore point.
-	Save *plannedPoint `json:"save,omitempty"`
-	// Before holds the module and grants that the step replaced.
-	Before           *lazyState `json:"before,omitzero"`
-	Deadline         time.Time  `json:"deadline,omitzero"`
-	UnreachableSince time.Time  `json:"unreachableSince,omitzero"`
-	// Whole is set if the push sends the step with the node's whole declaration. Late is set for a job that must follow that.
-	Whole bool `json:"whole,omitempty"`
-	Late  bool `json:"late,omitempty"`
-	// Joint is set if the step shares a declaration with those of the module's partners.
-	Joint bool `json:"joint,omitempty"`
+	JobStarted       bool      `json:"jobStarted,omitempty"`
+	Deadline         time.Time `json:"deadline,omitzero"`
+	UnreachableSince time.Time `json:"unreachableSince,omitzero"`
 
 	// These last for one pass.
 	arrived  bool // the joint step waits only for its partners
 	justSent bool
 	refused  string // why it could not be sent or checked
 }
-
-func (s step) before() splice.State { return s.Before.get() }
 
 func (s *step) start() {
 	s.State = api.StepRunning
@@ -202,25 +124,7 @@ func (s step) unsent() bool {
 	return s.State == api.StepRunning && s.Kind != api.StepJob && s.Kind != api.StepSave && s.Generation == 0 && s.refused == ""
 }
 
-func newStep(kind, node, module string) step {
-	return step{ReleaseStep: api.ReleaseStep{Kind: kind, Node: node, Module: module, State: api.StepPending}}
-}
-
-func (s step) open() bool { return s.State == api.StepPending || s.State == api.StepRunning }
-
-// cleansUp reports whether the step follows the point at which the release can no longer be rolled back.
-func (s step) cleansUp() bool {
-	return (s.Kind == api.StepRemove && !s.Joint) || s.Kind == api.StepRevoke
-}
-
-// runsWith reports whether two adjacent steps run at the same time.
-func (s step) runsWith(other step) bool {
-	if s.Whole || other.Whole {
-		return s.Whole == other.Whole
-	}
-	concurrent := s.Kind == api.StepProvider || (s.cleansUp() && !s.Alone) || (s.Together && other.Together)
-	return s.sharesBatch(other) || (concurrent && s.Kind == other.Kind && s.Module == other.Module)
-}
+func newStep(kind, node, module string) step { return step{Step: plan.NewStep(kind, node, module)} }
 
 func newRelease(in api.ReleaseIn, by string) *release {
 	r := &release{
@@ -258,38 +162,55 @@ func (r *release) status() api.Release {
 
 // currentSteps returns the next steps that run together. The slice aliases the plan.
 func (r *release) currentSteps() []step {
-	first := slices.IndexFunc(r.Plan, step.open)
+	first := slices.IndexFunc(r.Plan, step.Open)
 	if first < 0 {
 		return nil
 	}
 	end := first + 1
-	for end < len(r.Plan) && r.Plan[first].runsWith(r.Plan[end]) {
+	for end < len(r.Plan) && r.Plan[first].RunsWith(r.Plan[end].Step) {
 		end++
 	}
 	return r.Plan[first:end]
 }
 
-// apply returns a node's state after a step.
-func (r *release) apply(s step, state splice.State) splice.State {
-	t := r.Targets[s.Node]
-	switch s.Kind {
-	case api.StepRevoke:
-		return state.WithGrants(splice.State{}, s.Grants)
-	case api.StepRemove:
-		return state.WithModule(splice.State{}, s.Module).WithDataGeneration(t.state(), s.Module)
-	case api.StepRestore:
-		if s.Install && state.Content(s.Module) == r.contentToUndo(s) { // otherwise the node was rolled back meanwhile
-			state = state.WithModule(s.before(), s.Module)
-		}
-		return state.WithGrants(s.before(), s.Grants)
+// apply returns a node's parts after a step.
+func (r *release) apply(s step, sent parts.Set) parts.Set {
+	if s.Kind != api.StepRestore {
+		return s.Apply(sent, r.Targets[s.Node], r.Module)
 	}
-	if s.Install && (t.updates(s.Module) || !state.Has(s.Module)) { // another release may have started a dependency meanwhile
-		state = t.withRegistry(state.WithModule(t.state(), s.Module))
+	if s.Install && sent.Content(s.Module) == r.contentToUndo(s) { // otherwise the node was rolled back meanwhile
+		sent = sent.WithModule(s.Before, s.Module)
 	}
-	if s.Generations {
-		state = state.WithDataGeneration(t.state(), r.Module)
+	return sent.WithGrants(s.Before, s.Grants)
+}
+
+// request returns the release as the planner takes it.
+func (r *release) request() *plan.Request {
+	return &plan.Request{
+		Module: r.Module, Kind: r.Kind, Batch: r.Batch, Retry: r.Retry,
+		StopsOrStarts: r.StopsOrStarts, ChangesCounts: r.Counts != nil, WithData: r.WithData,
+		InPush: r.isPart(), Previewed: r.Push == previewedPush, Part: r.Part,
+		Targets: r.Targets, Before: r.versions.Before, After: r.versions.After, Previous: r.Previous, Manifest: r.Manifest,
 	}
-	return state.WithGrants(t.state(), s.Grants)
 }
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+
+func blockedError(blocked []api.Blocked) error {
+	if len(blocked) == 0 {
+		return nil
+	}
+	return &api.Error{Code: api.CodeBlocked, Message: blocked[0].Module + " is held back: " + api.Messages(blocked), Remedy: blocked[0].Remedy}
+}
+
+func distinct[T comparable](all []T) []T {
+	var out []T
+	seen := make(map[T]bool, len(all))
+	for _, item := range all {
+		if !seen[item] {
+			seen[item] = true
+			out = append(out, item)
+		}
+	}
+	return out
+}

@@ -5,20 +5,20 @@ import (
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 )
 
 func TestReplacesVersion(t *testing.T) {
-	plain, tuned := splice.Version{Manifest: "1"}, splice.Version{Manifest: "1", Settings: map[string]string{"workers": "8"}}
+	plain, tuned := parts.Version{Manifest: "1"}, parts.Version{Manifest: "1", Settings: map[string]string{"workers": "8"}}
 	for name, test := range map[string]struct {
-		after versions
+		after parts.Versions
 		want  bool
 	}{
-		"moved with its own settings": {versions{"n1": plain, "n3": tuned}, false},
-		"settings changed":            {versions{"n1": tuned, "n2": tuned}, true},
-		"moved with a new manifest":   {versions{"n3": {Manifest: "2"}}, true},
+		"moved with its own settings": {parts.Versions{"n1": plain, "n3": tuned}, false},
+		"settings changed":            {parts.Versions{"n1": tuned, "n2": tuned}, true},
+		"moved with a new manifest":   {parts.Versions{"n3": {Manifest: "2"}}, true},
 	} {
-		change := versionChange{Before: versions{"n1": plain, "n2": tuned}, After: test.after}
+		change := versionChange{Before: parts.Versions{"n1": plain, "n2": tuned}, After: test.after}
 		if got := change.replacesVersion(); got != test.want {
 			t.Errorf("%s: replacesVersion = %t, want %t", name, got, test.want)
 		}

@@ -17,11 +17,12 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/protocol/nodescan"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 	"github.com/mesh-control/mesh/reconcile/internal/release/restorepoint"
 	"github.com/mesh-control/mesh/schema"
 )
 
-//go:embed migrations/*.sql
+//go:embed migrations
 var migrations embed.FS
 
 // workKind names the reconciler that advances a release. Its key is the release's ID.
@@ -29,6 +30,7 @@ const workKind = "release"
 
 type service struct {
 	delivery    *delivery.Delivery
+	composer    desired.Composer
 	points      restorepoint.Service
 	ext         *extension.Context
 	started     time.Time
@@ -36,12 +38,21 @@ type service struct {
 	changed     broadcast.Signal // this controller has changed a release
 }
 
-// Extension returns the extension to register with the controller.
-func Extension(d *delivery.Delivery, points restorepoint.Service, defaultSoak time.Duration) extension.Extension {
-	s := &service{delivery: d, points: points, defaultSoak: defaultSoak, started: time.Now()}
-	if d != nil {
-		d.UseReleaser(s)
-	}
+// Config holds the dependencies of the extensions.
+type Config struct {
+	Delivery *delivery.Delivery
+	Composer desired.Composer
+	Points   restorepoint.Service
+	Soak     time.Duration // the default
+}
+
+// Extensions returns the two extensions to register with the controller. The second has the commands for detached pushes.
+func Extensions(config Config) (releases, rollouts extension.Extension) {
+	s := &service{delivery: config.Delivery, composer: config.Composer, points: config.Points, defaultSoak: config.Soak, started: time.Now()}
+	return s.extension(), s.rolloutExtension()
+}
+
+func (s *service) extension() extension.Extension {
 	return extension.Extension{
 		Name:           "releases",
 		Requires:       []string{"delivery"},
@@ -60,7 +71,7 @@ func Extension(d *delivery.Delivery, points restorepoint.Service, defaultSoak ti
 // AcceptsInput identifies the workflows of this extension, so that a plugin can implement [extension.Workflows] too.
 func (s *service) AcceptsInput(input any) bool {
 	switch input.(type) {
-	case api.ReleaseWorkflow, Restore, api.PushWorkflow, api.PausePush:
+	case api.ReleaseWorkflow, Restore:
 		return true
 	}
 	return false
@@ -70,12 +81,6 @@ func (s *service) AcceptsInput(input any) bool {
 func (s *service) Start(ctx context.Context, tx pgx.Tx, kind string, input any) (string, error) {
 	if err := inventory.LockAssignments(ctx, tx); err != nil {
 		return "", err
-	}
-	switch in := input.(type) {
-	case api.PushWorkflow:
-		return s.startDetached(ctx, tx, in)
-	case api.PausePush:
-		return strconv.FormatInt(in.ID, 10), s.pause(ctx, tx, in.ID)
 	}
 	in, ok := input.(Restore)
 	if !ok {

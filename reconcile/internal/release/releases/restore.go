@@ -9,14 +9,14 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 )
 
 // Restore is the input of an [api.WorkflowRelease] that stops or starts a module for a restore or move.
 type Restore struct {
 	api.ReleaseWorkflow
 	// Versions replaces, by node, the versions that are deployed. Nil keeps those.
-	Versions map[string]splice.Version
+	Versions map[string]parts.Version
 	Run      api.ReleaseRun // that the release is a step of
 }
 
@@ -34,7 +34,7 @@ WHERE id = ANY($1::text[]::bigint[])`, ids, run, run.Module)
 }
 
 // LastDeployed returns the versions that a module has on its nodes, or had before it left them, and the most common one.
-func LastDeployed(ctx context.Context, q extension.Queryer, module string) (byNode map[string]splice.Version, common splice.Version, _ error) {
+func LastDeployed(ctx context.Context, q extension.Queryer, module string) (byNode map[string]parts.Version, common parts.Version, _ error) {
 	all, err := deployedVersions(ctx, q, module)
 	if err != nil {
 		return nil, common, err
@@ -44,5 +44,5 @@ func LastDeployed(ctx context.Context, q extension.Queryer, module string) (byNo
 			return nil, common, err
 		}
 	}
-	return all, all.pick(), nil
+	return all, all.Pick(), nil
 }

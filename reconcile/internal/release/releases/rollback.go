@@ -10,25 +10,27 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 )
 
 // AssignVersions gives a module's assignments other manifests and settings, by node. The pins last until the module's source changes.
-func AssignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, earlier versions) error {
-	newest, err := inventory.Manifests(ctx, tx)
+func AssignVersions(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, earlier parts.Versions) error {
+	newest, err := inventory.CurrentDigest(ctx, tx, module)
 	if err != nil {
 		return err
 	}
 	return editAssignments(ctx, tx, module, func(a *api.Assignment) error {
-		version := earlier.pick(a.Node)
+		version := earlier.Pick(a.Node)
 		switch pinnedByHand := a.At != "" && a.RolledBack == ""; {
 		case pinnedByHand:
 			a.At = version.Manifest
-		case version.Manifest == newest[module].Digest:
+		case version.Manifest == newest:
 			a.At, a.RolledBack = "", ""
 		default:
-			a.At, a.RolledBack = version.Manifest, newest[module].Digest
+			a.At = version.Manifest
+			a.RolledBack = newest
 		}
 		a.Settings = version.Settings
 		_, err := inventory.ResolvePin(ctx, c, tx, module, version.Manifest)
@@ -47,7 +49,7 @@ func alignRollbackPins(ctx context.Context, tx pgx.Tx, module string, retry bool
 			return nil
 		})
 	}
-	declared, err := declaredVersions(ctx, tx, module)
+	declared, err := delivery.SentVersions(ctx, tx, module)
 	if err != nil || len(declared) == 0 {
 		return err
 	}
@@ -55,8 +57,8 @@ func alignRollbackPins(ctx context.Context, tx pgx.Tx, module string, retry bool
 	if err != nil {
 		return err
 	}
-	pin := rollbackPin(last.State, module)
-	if pin == nil || pin.At != declared.pick().Manifest {
+	pin := plan.RollbackPin(last.Set, module)
+	if pin == nil || pin.At != declared.Pick().Manifest {
 		return nil
 	}
 	holds, err := inventory.RollbackHolds(ctx, tx, module, pin.RolledBack)
@@ -72,16 +74,6 @@ func alignRollbackPins(ctx context.Context, tx pgx.Tx, module string, retry bool
 		}
 		return nil
 	})
-}
-
-// rollbackPin returns the pin that a rollback left on the module, or nil.
-func rollbackPin(state splice.State, module string) *api.Pin {
-	for _, a := range state.Assignments {
-		if a.Module == module && a.RolledBack != "" {
-			return &api.Pin{At: a.At, RolledBack: a.RolledBack}
-		}
-	}
-	return nil
 }
 
 func editAssignments(ctx context.Context, tx pgx.Tx, module string, edit func(*api.Assignment) error) error {
@@ -101,7 +93,7 @@ func editAssignments(ctx context.Context, tx pgx.Tx, module string, edit func(*a
 }
 
 // rollbackTarget returns the versions that release to deployed, or the module's previous versions if to is zero.
-func rollbackTarget(ctx context.Context, q extension.Queryer, module string, to int64, keepConfig bool) (versions, error) {
+func rollbackTarget(ctx context.Context, q extension.Queryer, module string, to int64, keepConfig bool) (parts.Versions, error) {
 	missing := &api.Error{Code: api.CodeNotFound, Message: module + " has no earlier version to roll back to", Remedy: "mesh history " + module}
 	if to == 0 {
 		previous, err := previousVersions(ctx, q, module, keepConfig)
@@ -125,7 +117,7 @@ func rollbackTarget(ctx context.Context, q extension.Queryer, module string, to 
 }
 
 // previousVersions returns the versions before the module's last change. With keepConfig, a change of only the config is none.
-func previousVersions(ctx context.Context, q extension.Queryer, module string, keepConfig bool) (versions, error) {
+func previousVersions(ctx context.Context, q extension.Queryer, module string, keepConfig bool) (parts.Versions, error) {
 	replaced, err := versionsBeingReplaced(ctx, q, module)
 	if err != nil {
 		return nil, err
@@ -133,7 +125,7 @@ func previousVersions(ctx context.Context, q extension.Queryer, module string, k
 	if len(replaced) > 0 {
 		return replaced, nil
 	}
-	declared, err := declaredVersions(ctx, q, module)
+	declared, err := delivery.SentVersions(ctx, q, module)
 	if err != nil || len(declared) == 0 {
 		return nil, err
 	}
@@ -142,10 +134,10 @@ func previousVersions(ctx context.Context, q extension.Queryer, module string, k
 		return nil, err
 	}
 	if keepConfig {
-		declared.clearConfig()
+		clearConfig(declared)
 		for _, change := range changes {
-			change.Before.clearConfig()
-			change.After.clearConfig()
+			clearConfig(change.Before)
+			clearConfig(change.After)
 		}
 	}
 	i := slices.IndexFunc(changes, pastChange.replacesVersion)
@@ -154,26 +146,29 @@ func previousVersions(ctx context.Context, q extension.Queryer, module string, k
 	}
 	if changes[i].Kind == api.ReleaseRollback {
 		return nil, &api.Error{
-			Code: api.CodeConflict, Message: module + " was already rolled back from its previous version, " + api.Short(changes[i].Before.pick().Manifest),
-			Remedy: fmt.Sprintf("choose a release from mesh history %s, then run mesh rollback %[1]s --to VERSION", module),
+			Code:    api.CodeConflict,
+			Message: module + " was already rolled back from its previous version, " + api.Short(changes[i].Before.Pick().Manifest),
+			Remedy:  fmt.Sprintf("choose a release from mesh history %s, then run mesh rollback %[1]s --to VERSION", module),
 		}
 	}
 	return beforeWaves(changes[i:]), nil
 }
 
 // versionsBeforePush undoes the module's last change by a push. Replicas that it did not reach keep their version.
-func versionsBeforePush(ctx context.Context, q extension.Queryer, module string, declared versions, keepConfig bool) (versions, error) {
+func versionsBeforePush(
+	ctx context.Context, q extension.Queryer, module string, declared parts.Versions, keepConfig bool,
+) (parts.Versions, error) {
 	pushes, err := listPushes(ctx, q, module, 1)
 	if err != nil {
 		return nil, err
 	}
-	previous := versions{}
+	previous := parts.Versions{}
 	for node, current := range declared {
 		applied, err := appliedVersions(ctx, q, module, node)
 		if err != nil {
 			return nil, err
 		}
-		i := slices.IndexFunc(applied, func(v splice.Version) bool {
+		i := slices.IndexFunc(applied, func(v parts.Version) bool {
 			if keepConfig {
 				v.Config = current.Config
 			}
@@ -189,7 +184,7 @@ func versionsBeforePush(ctx context.Context, q extension.Queryer, module string,
 	return previous, nil
 }
 
-func (v versions) clearConfig() {
+func clearConfig(v parts.Versions) {
 	for node, version := range v {
 		version.Config = api.ConfigRevision{}
 		v[node] = version

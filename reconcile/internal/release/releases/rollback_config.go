@@ -22,7 +22,7 @@ func RollbackHoldsVariable(ctx context.Context, q extension.Queryer, module, nam
 	}
 	for _, rollback := range rollbacks {
 		var ids [3]string // before the rollback, after it, and now
-		for i, revision := range []int{rollback.Before.pick().Config.Own, rollback.After.pick().Config.Own, revision} {
+		for i, revision := range []int{rollback.Before.Pick().Config.Own, rollback.After.Pick().Config.Own, revision} {
 			all, err := secrets.VariableIDs(ctx, q, module, revision)
 			if err != nil {
 				return false, err
@@ -43,7 +43,7 @@ func rollbacksInForce(ctx context.Context, q extension.Queryer, module string) (
 		return nil, err
 	}
 	for _, change := range changes {
-		if change.Kind == api.ReleaseDeploy && change.Before.pick().Manifest != change.After.pick().Manifest {
+		if change.Kind == api.ReleaseDeploy && change.Before.Pick().Manifest != change.After.Pick().Manifest {
 			break
 		}
 		if change.Kind == api.ReleaseRollback {
@@ -57,12 +57,12 @@ func rollbacksInForce(ctx context.Context, q extension.Queryer, module string) (
 	if err != nil {
 		return nil, err
 	}
-	newest, err := inventory.Manifests(ctx, q)
+	newest, err := inventory.CurrentDigest(ctx, q, module)
 	if err != nil {
 		return nil, err
 	}
 	isPinned := slices.ContainsFunc(assignments, func(a api.Assignment) bool { return a.RolledBack != "" })
-	if !isPinned && newest[module].Digest != rollbacks[0].After.pick().Manifest {
+	if !isPinned && newest != rollbacks[0].After.Pick().Manifest {
 		return nil, nil
 	}
 	return rollbacks, nil

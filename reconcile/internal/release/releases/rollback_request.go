@@ -9,14 +9,16 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
 // rollbackRequest is the version that a rollback returns to. The module's assignments and config get it when the rollback's
 // turn comes. Bindings stay, because the module's data is with its current providers.
 type rollbackRequest struct {
-	Versions   versions `json:"versions"`
-	KeepConfig bool     `json:"keepConfig,omitempty"`
+	Versions   parts.Versions `json:"versions"`
+	KeepConfig bool           `json:"keepConfig,omitempty"`
 	// Applied is set once the assignments have changed. Config is the revision that the rollback then left as the current one.
 	Applied bool `json:"applied,omitempty"`
 	Config  int  `json:"config,omitempty"`
@@ -71,7 +73,7 @@ func (d *drafter) composeEarlierVersion(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := secrets.RestoreConfig(ctx, d.tx, r.Module, withConfig.pick().Config.Own); err != nil {
+	if err := secrets.RestoreConfig(ctx, d.tx, r.Module, withConfig.Pick().Config.Own); err != nil {
 		return err
 	}
 	if err := AssignVersions(ctx, d.ext, d.tx, r.Module, r.Rollback.Versions); err != nil {
@@ -82,7 +84,7 @@ func (d *drafter) composeEarlierVersion(ctx context.Context) (err error) {
 
 // apply makes later deploys and pushes keep the earlier version.
 func (b *rollbackRequest) apply(ctx context.Context, c *extension.Context, tx pgx.Tx, module string) error {
-	declared, err := declaredVersions(ctx, tx, module)
+	declared, err := delivery.SentVersions(ctx, tx, module)
 	if err != nil {
 		return err
 	}
@@ -99,7 +101,7 @@ func (b *rollbackRequest) apply(ctx context.Context, c *extension.Context, tx pg
 		for _, version := range declared {
 			newest = max(newest, version.Config.Own)
 		}
-		if err := secrets.RevertConfig(ctx, tx, module, newest, b.Versions.pick().Config.Own); err != nil {
+		if err := secrets.RevertConfig(ctx, tx, module, newest, b.Versions.Pick().Config.Own); err != nil {
 			return err
 		}
 	}
@@ -109,15 +111,15 @@ func (b *rollbackRequest) apply(ctx context.Context, c *extension.Context, tx pg
 }
 
 // revertAssignments is like AssignVersions, but leaves alone the settings that have changed since the versions from.
-func revertAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, from, to versions) error {
+func revertAssignments(ctx context.Context, c *extension.Context, tx pgx.Tx, module string, from, to parts.Versions) error {
 	assignments, err := inventory.AssignmentsTo(ctx, tx, module)
 	if err != nil {
 		return err
 	}
-	merged := versions{}
+	merged := parts.Versions{}
 	for _, a := range assignments {
-		version := to.pick(a.Node)
-		version.Settings = revertSettings(a.Settings, from.pick(a.Node).Settings, version.Settings)
+		version := to.Pick(a.Node)
+		version.Settings = revertSettings(a.Settings, from.Pick(a.Node).Settings, version.Settings)
 		merged[a.Node] = version
 	}
 	return AssignVersions(ctx, c, tx, module, merged)

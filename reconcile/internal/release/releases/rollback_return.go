@@ -11,8 +11,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 )
 
 // A rollback undoes a build together with its config and settings. A deploy that returns to that build's source restores them, except
@@ -54,7 +54,7 @@ func returnConfig(ctx context.Context, tx pgx.Tx, module string, rollbacks []pas
 		return nil, err
 	}
 	for _, rollback := range rollbacks {
-		err := secrets.RevertConfig(ctx, tx, module, rollback.After.pick().Config.Own, rollback.Before.pick().Config.Own)
+		err := secrets.RevertConfig(ctx, tx, module, rollback.After.Pick().Config.Own, rollback.Before.Pick().Config.Own)
 		if err != nil && !api.HasCode(err, api.CodeNotFound) { // that revision has expired
 			return nil, err
 		}
@@ -78,7 +78,7 @@ func rollbacksFrom(ctx context.Context, q extension.Queryer, module, manifest st
 	}
 	digests := []string{manifest}
 	for _, change := range changes {
-		digests = append(digests, change.Before.pick().Manifest, change.After.pick().Manifest)
+		digests = append(digests, change.Before.Pick().Manifest, change.After.Pick().Manifest)
 	}
 	documents, err := inventory.Documents(ctx, q, distinct(digests))
 	if err != nil {
@@ -87,8 +87,8 @@ func rollbacksFrom(ctx context.Context, q extension.Queryer, module, manifest st
 	sourceOf := func(digest string) string { return cmp.Or(documents[digest].Source.Tree, digest) }
 	var rollbacks []pastChange
 	for _, change := range changes {
-		before := sourceOf(change.Before.pick().Manifest)
-		after := sourceOf(change.After.pick().Manifest)
+		before := sourceOf(change.Before.Pick().Manifest)
+		after := sourceOf(change.After.Pick().Manifest)
 		switch {
 		case after == sourceOf(manifest):
 			return nil, nil
@@ -137,7 +137,7 @@ func (d *drafter) restoreRolledBackInputs(ctx context.Context) error {
 	return editAssignments(ctx, d.tx, r.Module, func(a *api.Assignment) error {
 		settings := a.Settings
 		for _, rollback := range rollbacks {
-			settings = revertSettings(settings, rollback.After.pick(a.Node).Settings, rollback.Before.pick(a.Node).Settings)
+			settings = revertSettings(settings, rollback.After.Pick(a.Node).Settings, rollback.Before.Pick(a.Node).Settings)
 		}
 		for _, name := range requested {
 			delete(settings, name)
@@ -162,13 +162,13 @@ func (d *drafter) targetManifest(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	newest, err := inventory.Manifests(ctx, d.tx)
+	newest, err := inventory.CurrentDigest(ctx, d.tx, d.release.Module)
 	if err != nil {
 		return "", err
 	}
-	targets := versions{}
+	targets := parts.Versions{}
 	for _, a := range assignments {
-		targets[a.Node] = splice.Version{Manifest: cmp.Or(a.At, newest[a.Module].Digest)}
+		targets[a.Node] = parts.Version{Manifest: cmp.Or(a.At, newest)}
 	}
-	return cmp.Or(targets.pick().Manifest, newest[d.release.Module].Digest), nil
+	return cmp.Or(targets.Pick().Manifest, newest), nil
 }

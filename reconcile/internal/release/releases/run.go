@@ -20,6 +20,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 )
 
 // After a pass, a large push waits for its nodes for at most pauseFactor times as long as the pass took.
@@ -77,9 +78,9 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 	}
 	// A pass for each report or scan would starve the others.
 	pause := min(pauseFactor*time.Since(start), maxPause)
-	if sent := status.PushedGenerations(); len(sent) > manyNodes {
+	if sent := status.PushedGenerations(); len(sent) > plan.ManyNodes {
 		delivery.PauseUntilApplied(ctx, run.Store, sent, pause)
-	} else if len(advanced.scanner.awaited) > manyNodes {
+	} else if len(advanced.scanner.awaited) > plan.ManyNodes {
 		backoff.Sleep(ctx, pause)
 	}
 	return extension.SyncAgain, nil
@@ -199,7 +200,6 @@ func (r *runner) begin(ctx context.Context) error {
 	if r.Failure, err = r.attempt(ctx, func(tx pgx.Tx) error { return r.plan(ctx, tx) }); err != nil {
 		return err
 	}
-	r.attachStates() // planning has decoded all targets, and a push may have thousands
 	return r.publishEvent(ctx, "release.started")
 }
 
@@ -209,16 +209,12 @@ func (r *runner) plan(ctx context.Context, tx pgx.Tx) error {
 			return err
 		}
 	}
-	p, err := newPlanner(ctx, tx, r.release, r.cache, r.facts)
+	p, err := planRelease(ctx, tx, r.release, r.cache, r.facts)
 	if err != nil {
 		return err
 	}
-	blocked, err := p.planModule(ctx, tx)
-	if err != nil {
-		return err
-	}
-	if len(blocked) > 0 {
-		return blockedError(blocked)
+	if len(p.blocked) > 0 {
+		return blockedError(p.blocked)
 	}
 	if r.Requested != "" && r.Requested != r.Manifest {
 		return &api.Error{Code: api.CodeConflict, Message: r.Module + " changed while the release was waiting", Remedy: "mesh deploy " + r.Module}
@@ -261,7 +257,7 @@ func (r *runner) advanceSteps(ctx context.Context, steps []step) (waiting bool, 
 	if i := slices.IndexFunc(steps, func(s step) bool { return s.State == api.StepFailed }); i >= 0 && r.Failure == "" {
 		return false, r.fail(ctx, describeFailure(steps[i].ReleaseStep))
 	}
-	i := slices.IndexFunc(steps, step.open)
+	i := slices.IndexFunc(steps, step.Open)
 	if i >= 0 {
 		r.Message = cmp.Or(r.Failure, describeProgress(steps[i].ReleaseStep))
 		if steps[i].State == api.StepPending {

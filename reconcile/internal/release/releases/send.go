@@ -8,9 +8,10 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/model/hostnames"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/network/routing"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -24,8 +25,8 @@ type sendQueue struct {
 type change struct {
 	owner *runner
 	step  *step
-	edit  func(splice.State) splice.State // only for a push
-	retry []string                        // see [delivery.Update.Retry]
+	edit  func(parts.Set) parts.Set // only for a push
+	retry []string                  // see [delivery.Update.Retry]
 }
 
 func newSendQueue(sender *runner) *sendQueue {
@@ -53,7 +54,6 @@ func (o *sendQueue) send(ctx context.Context) error {
 		}
 		var declarations [][]change
 		for _, node := range names {
-			delete(o.sender.cache.declarations, node)
 			declarations = append(declarations, o.byNode[node])
 		}
 		if err := o.sendDeclarations(ctx, declarations...); err != nil {
@@ -67,15 +67,16 @@ func (o *sendQueue) send(ctx context.Context) error {
 // only the cause fails.
 func (o *sendQueue) sendDeclarations(ctx context.Context, declarations ...[]change) error {
 	r := o.sender
-	var sent map[string]delivery.Pushed
+	var sent map[string]parts.Node
 	refused, err := r.attempt(ctx, func(tx pgx.Tx) (err error) {
 		updates := make([]delivery.Update, len(declarations))
-		partners := findRoutePartners(declarations)
 		for i, changes := range declarations {
-			updates[i] = o.update(ctx, tx, changes)
-			updates[i].Partners = partners
+			if updates[i], err = o.update(changes); err != nil {
+				return err
+			}
 		}
-		sent, err = r.delivery.SendAll(ctx, r.ext, tx, updates, nil)
+		origin := delivery.Origin{By: r.By, Release: r.ID, Partners: findRoutePartners(declarations)}
+		sent, err = r.delivery.Send(ctx, r.ext, tx, origin, updates...)
 		return err
 	})
 	if err != nil {
@@ -118,75 +119,47 @@ func separate(changes []change) (groups [][]change) {
 	return groups
 }
 
-func (o *sendQueue) update(ctx context.Context, tx pgx.Tx, changes []change) delivery.Update {
-	r, node := o.sender, changes[0].step.Node
-	update := delivery.Update{Node: node, By: r.By, Order: r.Targets[node].state(), Release: r.ID}
-	update.Trials = map[string]schema.Trial{}
+// update returns the parts that the changes of one node replace. The node must be in the cache.
+func (o *sendQueue) update(changes []change) (delivery.Update, error) {
+	node := changes[0].step.Node
+	last := o.sender.cache.nodes[node]
+	if !last.Exists() {
+		return delivery.Update{}, api.NoNode(node)
+	}
+	update := delivery.Update{Node: node, Order: o.sender.Targets[node].State, Trials: map[string]schema.Trial{}}
+	next := last.Set
 	for _, c := range changes {
+		c.owner.noteReplaced(c.step, last)
+		next = c.apply(next)
 		update.Retry = append(update.Retry, c.retry...)
 		if trial, isAsked := c.owner.trialOf(*c.step); isAsked {
 			update.Trials[c.step.Module] = trial
 		}
 	}
-	update.Edit = func(last delivery.Pushed) (splice.State, error) {
-		for _, c := range changes {
-			if err := c.owner.noteReplaced(ctx, tx, c.step, last); err != nil {
-				return last.State, err
-			}
-		}
-		next := applyChanges(last.State, changes)
-		var conflicts []api.Blocked
-		for _, c := range changes {
-			if c.step.Install && !c.step.Whole {
-				conflicts = append(conflicts, findConflicts(last.State, next, c.step.Module)...)
-			}
-		}
-		return next, blockedError(conflicts)
-	}
-	return update
-}
-
-// applyChanges returns a node's state after the changes. The plain updates at their start, of which a push may have many, share one copy.
-func applyChanges(state splice.State, changes []change) splice.State {
-	updates := map[string]splice.State{}
-	for ; len(changes) > 0 && changes[0].onlyUpdates(state); changes = changes[1:] {
-		s := changes[0].step
-		t := changes[0].owner.Targets[s.Node]
-		updates[s.Module] = t.state()
-		state = t.withRegistry(state)
-	}
-	if len(updates) > 0 {
-		state = state.WithUpdates(updates)
-	}
+	update.Changes = parts.Diff(last.Set, next)
+	var conflicts []api.Blocked
 	for _, c := range changes {
-		if c.edit != nil {
-			state = c.edit(state)
-		} else {
-			state = c.owner.apply(*c.step, state)
+		if c.step.Install && !c.step.Whole {
+			conflicts = append(conflicts, plan.FindConflicts(last.Set, next, c.step.Module)...)
 		}
 	}
-	return state
+	return update, blockedError(conflicts)
 }
 
-// onlyUpdates reports whether the change replaces the version of a module that the node has, and does nothing else.
-func (c change) onlyUpdates(state splice.State) bool {
-	s := c.step
-	t := c.owner.Targets[s.Node]
-	isPlain := s.Kind == api.StepReplica && s.Install && !s.Generations && len(s.Grants) == 0
-	return isPlain && t.updates(s.Module) && state.Has(s.Module) && t.state().Has(s.Module)
+func (c change) apply(sent parts.Set) parts.Set {
+	if c.edit != nil {
+		return c.edit(sent)
+	}
+	return c.owner.apply(*c.step, sent)
 }
 
-func noteSent(ctx context.Context, changes []change, sent map[string]delivery.Pushed) error {
+func noteSent(ctx context.Context, changes []change, sent map[string]parts.Node) error {
 	for _, c := range changes {
 		r, s := c.owner, c.step
 		s.Generation = sent[s.Node].Generation
 		s.Deadline = r.now.Add(r.timeout(*s))
 		s.justSent = true
-		s.NoGuests = len(r.guests(*s)) == 0
-		r.Targets[s.Node].State.free()
-		if node := r.cache.nodes[s.Node]; node != nil {
-			node.NotePush(sent[s.Node].Declaration, s.Module)
-		}
+		r.cache.put(s.Node, sent[s.Node])
 		if r.Kind == api.ReleaseScale && s.Module == r.Module {
 			if err := delivery.WidenRejection(ctx, r.tx, s.Module, s.Node); err != nil {
 				return err
@@ -208,7 +181,7 @@ func findRoutePartners(declarations [][]change) hostnames.Partners {
 		for _, module := range r.Part.Partners {
 			nodes := []string{}
 			if other := r.siblings.unfinished(module); other != nil {
-				nodes = slices.DeleteFunc(sortedKeys(other.Targets), func(node string) bool { return !other.Targets[node].changes(module) })
+				nodes = slices.DeleteFunc(sortedKeys(other.Targets), func(node string) bool { return !other.Targets[node].Changes(module) })
 			}
 			partners[r.Module][module] = nodes
 		}

@@ -45,7 +45,8 @@ func (r *runner) undoRequest(ctx context.Context) error {
 
 // restoreSettings leaves alone a setting that someone has changed again since the request.
 func (r *release) restoreSettings(a *api.Assignment) error {
-	before, tried := r.versions.Before.pick(a.Node).Settings, r.versions.After.pick(a.Node).Settings
+	before := r.versions.Before.Pick(a.Node).Settings
+	tried := r.versions.After.Pick(a.Node).Settings
 	for _, name := range r.Settings {
 		previous := describeSetting(before, name)
 		if current := describeSetting(a.Settings, name); current != describeSetting(tried, name) || current == previous {

@@ -3,13 +3,10 @@ package releases
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
 	"github.com/mesh-control/mesh/schema"
@@ -109,51 +106,17 @@ func (r *runner) abandonJob(ctx context.Context, s *step) error {
 	return jobs.Abandon(ctx, r.ext, r.tx, id)
 }
 
-// checkNotCutOff holds back a version if a node fell silent when an earlier release sent it there, and has not reported since.
-func (p *planner) checkNotCutOff(ctx context.Context, q extension.Queryer) (blocked []api.Blocked, _ error) {
-	if len(p.unreachable) == 0 || p.Retry || !p.provesVersion() {
-		return nil, nil
-	}
-	var silent []struct {
-		Node       string
-		Generation int64
-		Version    splice.Version
-	}
-	err := q.QueryRow(ctx, `
-SELECT jsonb_agg(jsonb_build_object('node', s->'node', 'generation', s->'generation', 'version', versions->'after'->(s->>'node')))
-FROM mesh.releases, jsonb_path_query(status, '$.steps[*] ? (@.kind == "replica" && @.state == "failed")') s
-WHERE module = $1 AND status->>'kind' = 'deploy' AND s->'fault'->>'reason' = $2 AND s->>'node' = ANY($3) AND id > (
-  SELECT coalesce(max(id), 0) FROM mesh.releases WHERE module = $1 AND status @> '{"kind": "deploy", "state": "succeeded"}')`,
-		p.Module, schema.FaultNodeLost, p.unreachable).Scan(&silent)
-	if err != nil {
-		return nil, fmt.Errorf("list the nodes that fell silent during releases of %s: %w", p.Module, err)
-	}
-	for _, s := range silent {
-		if err := p.cache.load(ctx, q, []string{s.Node}); err != nil {
-			return nil, err
-		}
-		last := p.cache.nodes[s.Node]
-		if last != nil && last.Report.Seen <= s.Generation && p.targetVersions().contains(s.Version) && !p.versions.Before.contains(s.Version) {
-			blocked = append(blocked, api.Blocked{
-				Module: p.Module, Reason: nodeNotReady, Message: s.Node + " has been unreachable since it was sent this version",
-				Remedy: "repair or forget " + s.Node + "; if the version is not the cause: mesh deploy " + p.Module + " --retry",
-			})
-		}
-	}
-	return blocked, nil
-}
-
 // hasUnconfirmedReplica reports whether an earlier release has sent the version, and no node has confirmed it.
-func (p *planner) hasUnconfirmedReplica() (found bool) {
-	if len(p.unreachable) == 0 {
+func (p *planned) hasUnconfirmedReplica() (found bool) {
+	if len(p.Unreachable) == 0 {
 		return false
 	}
-	targets := p.targetVersions()
+	targets := p.request().TargetVersions()
 	for node, version := range p.versions.Before {
-		if version.Manifest != p.Manifest || !targets.contains(version) {
+		if version.Manifest != p.Manifest || !targets.Contains(version) {
 			continue
 		}
-		if outcome, _ := p.cache.nodes[node].LastOutcome(p.Module); outcome == api.NodeApplied {
+		if outcome, _ := p.Nodes[node].Outcome(p.Module); outcome == api.NodeApplied {
 			return false
 		}
 		found = true

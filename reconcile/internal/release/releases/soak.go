@@ -12,8 +12,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -35,12 +35,12 @@ func (r *runner) chooseSoak(ctx context.Context, q extension.Queryer) (soakRule,
 	if !r.provesVersion() || first == nil {
 		return soakRule{}, nil
 	}
-	state := r.Targets[first.Node].state()
-	manifests, err := inventory.Documents(ctx, q, []string{state.Modules[r.Module]})
+	state := r.Targets[first.Node].State
+	manifests, err := inventory.Documents(ctx, q, []string{state.Manifest(r.Module)})
 	if err != nil {
 		return soakRule{}, err
 	}
-	manifest := manifests[state.Modules[r.Module]]
+	manifest := manifests[state.Manifest(r.Module)]
 	duration := r.defaultSoak
 	if seconds := cmp.Or(r.SoakSeconds, manifest.Soak); seconds != nil {
 		duration = time.Duration(*seconds) * time.Second
@@ -72,22 +72,6 @@ func validateSoak(seconds *int) error {
 	return nil
 }
 
-// preferBusy moves a replica that gets requests to the front, so that the soak sees its errors. A release job runs on the first node,
-// so the order stays if it has a mount: its work must not move between the replicas' files.
-func (p *planner) preferBusy(module string, nodes []string) {
-	migratesFiles := func(r schema.Resource) bool { return r.When == schema.WhenRelease && len(r.Mounts) > 0 }
-	if len(nodes) < 2 || slices.ContainsFunc(p.Targets[nodes[0]].state().ResourcesOf(module), migratesFiles) {
-		return
-	}
-	requests := make([]int64, len(nodes))
-	for i, node := range nodes {
-		requests[i] = p.cache.nodes[node].ErrorRate(module).Recent.Requests
-	}
-	most := slices.Max(requests)
-	i := slices.IndexFunc(requests, func(count int64) bool { return 2*count >= most })
-	nodes[0], nodes[i] = nodes[i], nodes[0]
-}
-
 // reportTimer waits for a report that a host has written at least some time after another. It compares only the host's own clock, because
 // a report can wait in the broker while the controller is down.
 type reportTimer struct {
@@ -112,7 +96,7 @@ func (r *runner) awaitReport(ctx context.Context, t *reportTimer, duration time.
 }
 
 // confirmReplica ends the step of a replica that has applied the version, or starts its soak.
-func (r *runner) confirmReplica(ctx context.Context, s *step, last *replicas.Node) error {
+func (r *runner) confirmReplica(ctx context.Context, s *step, last parts.Node) error {
 	if err := r.cache.loadTrouble(ctx, r.tx, []string{s.Node}); err != nil {
 		return err
 	}
@@ -130,7 +114,7 @@ func (r *runner) confirmReplica(ctx context.Context, s *step, last *replicas.Nod
 }
 
 // advanceSoak watches a replica, and ends its step once it has stayed ready for long enough and its host has judged its requests.
-func (r *runner) advanceSoak(ctx context.Context, s *step, last *replicas.Node) error {
+func (r *runner) advanceSoak(ctx context.Context, s *step, last parts.Node) error {
 	if err := r.cache.loadTrouble(ctx, r.tx, []string{s.Node}); err != nil {
 		return err
 	}

@@ -10,10 +10,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
-	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
+	"github.com/mesh-control/mesh/reconcile/internal/release/effects"
 	"github.com/mesh-control/mesh/reconcile/internal/release/jobs"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -38,7 +37,7 @@ func (r *runner) advanceStep(ctx context.Context, s *step) (err error) {
 		}
 		s.start()
 	}
-	if !s.open() || s.unsent() {
+	if !s.Open() || s.unsent() {
 		return nil
 	}
 	if s.Save != nil {
@@ -75,7 +74,7 @@ func (r *runner) advanceJob(ctx context.Context, tx pgx.Tx, s *step) (err error)
 		run, err = jobs.Get(ctx, tx, s.Run)
 	} else {
 		run, err = jobs.Start(ctx, r.ext, tx, jobs.Request{
-			Job: s.Job, Node: s.Node, Resources: r.Targets[s.Node].state().Resources,
+			Job: s.Job, Node: s.Node, Resources: r.Targets[s.Node].State.Resources(),
 			Trigger: api.TriggerRelease, By: r.By, WakeKind: workKind, WakeKey: r.key(),
 		})
 	}
@@ -104,19 +103,12 @@ func (r *release) retriedModules(s step) []string {
 }
 
 // noteReplaced stores what a failure would have to restore.
-func (r *runner) noteReplaced(ctx context.Context, tx pgx.Tx, s *step, last delivery.Pushed) (err error) {
+func (r *release) noteReplaced(s *step, last parts.Node) {
 	undoable := s.Kind == api.StepProvider || s.Kind == api.StepReplica || (s.Kind == api.StepRemove && s.Joint)
-	if !undoable || (s.Whole && r.Part.Whole) {
-		return nil
+	onlyObserved := s.Whole && r.Part.Whole
+	if undoable && !onlyObserved {
+		s.Before = parts.Set{Node: s.Node}.WithModule(last.Deployed(s.Module), s.Module).WithGrants(last.Set, s.Grants)
 	}
-	running := last.State
-	if last.Report.Applied != last.Generation { // otherwise the host has rolled nothing back
-		if running, err = delivery.ReadRunning(ctx, tx, last, s.Module); err != nil {
-			return err
-		}
-	}
-	s.Before = stateOf(splice.State{}.WithModule(running, s.Module).WithGrants(last.State, s.Grants))
-	return nil
 }
 
 // timeout returns how long a node may take to apply a step.
@@ -125,7 +117,7 @@ func (r *release) timeout(s step) time.Duration {
 		return unconfirmedTimeout + r.guestShutdownTime(s)
 	}
 	timeout := stepTimeout
-	for _, resource := range r.Targets[s.Node].state().Resources {
+	for _, resource := range r.Targets[s.Node].State.Resources() {
 		if schema.ModuleOf(resource.ID) == s.Module { // containers stop one after another
 			timeout += time.Duration(resource.StopTimeout) * time.Second
 		}
@@ -141,11 +133,7 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 	if err != nil {
 		return err
 	}
-	replaced, err := r.wasReplaced(ctx, *s, last)
-	if err != nil {
-		return err
-	}
-	if replaced {
+	if r.wasReplaced(*s, last) {
 		s.State, s.Message = api.StepFailed, fmt.Sprintf("generation %d replaced it", last.Generation)
 		if r.Part.Whole {
 			s.State = api.StepDeferred
@@ -161,7 +149,7 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 		s.State, s.Message, s.Fault = api.StepFailed, unsaved.Cause, unsaved.Fault
 		return nil
 	}
-	outcome, cause := last.Outcome(s.Module, s.Generation)
+	outcome, cause := last.OutcomeIn(s.Module, s.Generation)
 	switch refused := r.refusedGrant(*s, last.Report); {
 	case trialStatus(*s, last).Soaking: // the version has served, whatever the host is trying now
 		r.addHostWarnings(*s, last.Report)
@@ -192,15 +180,8 @@ func (r *runner) checkOutcome(ctx context.Context, s *step) error {
 }
 
 // wasReplaced reports whether a later push has given a step's replica another version.
-func (r *runner) wasReplaced(ctx context.Context, s step, last *replicas.Node) (bool, error) {
-	changed, declared := last.ChangedIn[s.Module]
-	if s.Kind != api.StepReplica || last.Generation == s.Generation || (declared && changed <= s.Generation) {
-		return false, nil
-	}
-	if err := r.cache.loadDeclarations(ctx, r.tx, []string{s.Node}); err != nil { // it may only have got a grant
-		return false, err
-	}
-	return !splice.SameModule(r.cache.declarations[s.Node].State.Select(s.Module), r.Targets[s.Node].state(), s.Module), nil
+func (r *release) wasReplaced(s step, last parts.Node) bool {
+	return s.Kind == api.StepReplica && last.Generation != s.Generation && !parts.SameModule(last.Set, r.Targets[s.Node].State, s.Module)
 }
 
 // addHostWarnings notes what a node has reported about a replica that it has applied.
@@ -208,9 +189,7 @@ func (r *release) addHostWarnings(s step, report schema.Report) {
 	if s.Kind != api.StepReplica || s.Module != r.Module {
 		return
 	}
-	applied := delivery.Pushed{State: splice.Empty(s.Node), Report: report}
-	applied.Resources = r.guests(s)
-	r.Warnings = append(r.Warnings, applied.CloudInitWarnings(s.Module)...)
+	r.Warnings = append(r.Warnings, effects.CloudInitWarnings(s.Node, r.guests(s), report)...)
 	if warning := report.ModuleWarning(s.Module); warning != "" {
 		r.Warnings = append(r.Warnings, s.Node+": "+warning)
 	}

@@ -1,13 +1,9 @@
 package releases
 
 import (
-	"bytes"
 	"context"
-	jsonv1 "encoding/json"
-	"encoding/json/v2"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -16,6 +12,8 @@ import (
 	"github.com/mesh-control/mesh/internal/work"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
+	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
 const (
@@ -53,14 +51,14 @@ func insertRows(ctx context.Context, tx pgx.Tx, all ...*release) error {
 		r.ID = lastID + 1 + int64(i)
 		r.Created = now
 		r.Revision = 1
-		progress, states, err := r.encode()
+		progress, digests, err := r.encodeAndStoreParts(ctx, tx)
 		if err != nil {
 			return err
 		}
 		err = tx.QueryRow(ctx, `
-INSERT INTO mesh.releases (id, module, locks, status, versions, progress, states, awaited, push)
+INSERT INTO mesh.releases (id, module, locks, status, versions, progress, parts, awaited, push)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0)) RETURNING coalesce((status->>'version')::bigint, 0)`,
-			r.ID, r.Module, r.locks, r.status(), r.versions, progress, states, r.awaitedNodes(), r.Push).
+			r.ID, r.Module, r.locks, r.status(), r.versions, progress, digests, r.awaitedNodes(), r.Push).
 			Scan(&r.Version)
 		if err != nil {
 			return fmt.Errorf("store release %d: %w", r.ID, err)
@@ -77,82 +75,41 @@ SELECT to_jsonb(ARRAY(SELECT status - 'steps' FROM mesh.releases WHERE finished_
 }
 
 func load(ctx context.Context, q extension.Queryer, id int64) (*release, error) {
-	r, err := scanRelease(q.QueryRow(ctx, `SELECT `+releaseColumns+` FROM mesh.releases WHERE id = $1`, id))
-	return r, readError(id, err)
-}
-
-// releaseColumns selects the input of scanRelease. The steps of an unfinished release are in its plan.
-const releaseColumns = `CASE WHEN finished_at IS NULL THEN status - 'steps' ELSE status END, locks, versions, coalesce(progress, '{}'), states`
-
-func scanRelease(row pgx.Row) (*release, error) {
-	r := &release{}
-	var versions, progress, states []byte // decoding them here is much faster than scanning into the values
-	if err := row.Scan(&r.Release, &r.locks, &versions, &progress, &states); err != nil {
+	found, err := loadReleases(ctx, q, `id = $1`, id)
+	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(versions, &r.versions); err != nil {
-		return nil, err
+	if len(found) == 0 {
+		return nil, readError(id, pgx.ErrNoRows)
 	}
-	var stored storedProgress
-	if err := json.Unmarshal(progress, &stored, jsonv1.FormatDurationAsNano(true)); err != nil {
-		return nil, err
-	}
-	r.progress = stored.progress
-	r.planned = r.State != api.ReleaseQueued
-	if large := stored.Large; large != nil {
-		r.Requested = "" // release 0.6 stores a placeholder
-		r.Targets = large.Targets
-		r.Plan = large.Plan
-		r.Failure = large.Failure
-		r.Inherited = large.Inherited
-		r.lines = slices.Collect(bytes.Lines(states))
-		r.attachStates()
-	}
-	return r, nil
-}
-
-// storedProgress is the column progress.
-type storedProgress struct {
-	progress
-	Large *largeProgress `json:"large,omitempty"`
-}
-
-// largeProgress replaces the same fields of [progress] in a release whose states are lines; see [lazyState].
-type largeProgress struct {
-	Targets   map[string]target `json:"targets"`
-	Plan      []step            `json:"plan"`
-	Inherited []step            `json:"inherited,omitempty"`
-	Failure   string            `json:"failure,omitempty"`
-}
-
-// encode returns the column progress, and the text to add to the column states. A finished release has neither.
-func (r *release) encode() (progress, states []byte, err error) {
-	if states, err = r.encodeStates(); err != nil {
-		return nil, nil, err
-	}
-	if r.Done() {
-		return nil, nil, nil
-	}
-	progress, err = jsonv1.Marshal(r.storedProgress()) // much faster than passing the value to pgx
-	return progress, states, err
-}
-
-func (r *release) storedProgress() *storedProgress {
-	stored := &storedProgress{progress: r.progress}
-	if !r.Part.Large {
-		return stored
-	}
-	stored.Large = &largeProgress{Targets: r.Targets, Plan: r.Plan, Inherited: r.Inherited, Failure: r.Failure}
-	stored.Targets = map[string]target{} // nil would mark it as not drafted
-	stored.Plan = nil
-	stored.Inherited = nil
-	return stored
+	return found[0], nil
 }
 
 // loadUnfinished returns the unfinished releases that match an SQL condition, oldest first.
 func loadUnfinished(ctx context.Context, q extension.Queryer, condition string, arg any) ([]*release, error) {
-	return store.Rows(ctx, q, func(row pgx.CollectableRow) (*release, error) { return scanRelease(row) }, "read unfinished releases",
-		`SELECT `+releaseColumns+` FROM mesh.releases WHERE finished_at IS NULL AND `+condition+` ORDER BY id`, arg)
+	return loadReleases(ctx, q, `finished_at IS NULL AND `+condition, arg)
+}
+
+func loadReleases(ctx context.Context, q extension.Queryer, condition string, arg any) ([]*release, error) {
+	// The steps of an unfinished release are in its plan.
+	rows, err := store.Rows(ctx, q, pgx.RowToStructByPos[releaseRow], "read releases", `
+SELECT CASE WHEN finished_at IS NULL THEN status - 'steps' ELSE status END, locks, versions, coalesce(progress, '{}'),
+  CASE WHEN finished_at IS NULL THEN parts END, states
+FROM mesh.releases WHERE `+condition+` ORDER BY id`, arg)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]*release, len(rows))
+	for i, row := range rows {
+		loaded, err := delivery.LoadParts(ctx, q, row.Parts)
+		if err != nil {
+			return nil, err
+		}
+		if all[i], err = row.decode(loaded); err != nil {
+			return nil, fmt.Errorf("decode release %d: %w", row.Status.ID, err)
+		}
+	}
+	return all, nil
 }
 
 func loadStatus(ctx context.Context, q extension.Queryer, id int64) (status api.Release, err error) {
@@ -198,11 +155,7 @@ func (r *release) awaitedNodes() []string {
 // save stores a changed release and wakes its watchers.
 func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
 	r.Revision++
-	var kept int // another copy of the release may have added lines in this transaction
-	for _, line := range r.lines {
-		kept += len(line)
-	}
-	progress, added, err := r.encode()
+	progress, digests, err := r.encodeAndStoreParts(ctx, tx)
 	if err != nil {
 		return err
 	}
@@ -213,8 +166,8 @@ func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
 	err = work.QueueExec(ctx, tx, "store release "+r.key(), `
 UPDATE mesh.releases SET status = $2, versions = coalesce($3, versions), awaited = $4,
   progress = $5, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END,
-  states = CASE WHEN $6 THEN NULL WHEN $7::bytea IS NULL THEN states ELSE substring(coalesce(states, '') FOR $8::int) || $7 END
-WHERE id = $1`, r.ID, r.status(), changedVersions, r.awaitedNodes(), progress, r.Done(), added, kept)
+  parts = CASE WHEN NOT $6 THEN coalesce($7, parts) END, states = NULL
+WHERE id = $1`, r.ID, r.status(), changedVersions, r.awaitedNodes(), progress, r.Done(), digests)
 	if err != nil {
 		return err
 	}
@@ -236,6 +189,8 @@ WITH latest AS (
   ORDER BY module, status->>'kind' = 'scale', id DESC
 )
 SELECT '', concat(progress, convert_from(states, 'UTF8')), 'declared', 'used by an unfinished release' FROM mesh.releases WHERE finished_at IS NULL
+UNION ALL SELECT '', body, 'declared', 'used by an unfinished release' FROM mesh.parts
+  WHERE digest IN (SELECT unnest(parts) FROM mesh.releases WHERE finished_at IS NULL)
 UNION ALL SELECT '', m.digest || m.document::text, 'declared', 'needed for rollback'
   FROM latest JOIN mesh.manifest_documents m ON m.module = latest.module AND strpos(latest.versions::text, m.digest) > 0`)
 }
@@ -243,7 +198,7 @@ UNION ALL SELECT '', m.digest || m.document::text, 'declared', 'needed for rollb
 // abandonUnfinished ends the releases that were in progress at the backup. Their jobs may have run since.
 func abandonUnfinished(ctx context.Context, _ *extension.Context, tx pgx.Tx, _ extension.Restore) error {
 	_, err := tx.Exec(ctx, `
-UPDATE mesh.releases SET progress = NULL, states = NULL, finished_at = mesh.mesh_now(), status = status || jsonb_build_object(
+UPDATE mesh.releases SET progress = NULL, parts = NULL, states = NULL, finished_at = mesh.mesh_now(), status = status || jsonb_build_object(
   'state', 'failed', 'message', 'the mesh was recovered from a backup', 'finished', mesh.mesh_now())
 WHERE finished_at IS NULL`)
 	if err != nil {
@@ -254,6 +209,9 @@ WHERE finished_at IS NULL`)
 }
 
 func prune(ctx context.Context, _ *extension.Context, tx pgx.Tx, limits extension.PruneLimits) (bool, error) {
+	if err := inventory.LockAssignments(ctx, tx); err != nil { // no release may take up a part meanwhile
+		return false, err
+	}
 	pruned, err := tx.Exec(ctx, `
 DELETE FROM mesh.releases WHERE id IN (
   SELECT id FROM (SELECT id, finished_at, row_number() OVER (PARTITION BY module ORDER BY id DESC) AS place FROM mesh.releases) AS ranked
@@ -261,5 +219,15 @@ DELETE FROM mesh.releases WHERE id IN (
 	if err != nil {
 		return false, fmt.Errorf("prune releases: %w", err)
 	}
-	return pruned.RowsAffected() == int64(limits.Batch), nil
+	more, err := pruneParts(ctx, tx, limits.Batch)
+	return more || pruned.RowsAffected() == int64(limits.Batch), err
+}
+
+func pruneParts(ctx context.Context, tx pgx.Tx, batch int) (more bool, _ error) {
+	used, err := store.Value[[]string](ctx, tx, "list the parts of unfinished releases",
+		`SELECT ARRAY(SELECT DISTINCT unnest(parts) FROM mesh.releases WHERE finished_at IS NULL)`)
+	if err != nil {
+		return false, err
+	}
+	return delivery.PruneParts(ctx, tx, used, batch)
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
@@ -25,11 +25,11 @@ func IsOutdated(ctx context.Context, q extension.Queryer, id int64, manifest str
 		return true, nil
 	}
 	node := r.Plan[i].Node
-	desired, err := delivery.ReadComposed(ctx, q, node)
+	nodes, err := delivery.ReadPushedBriefly(ctx, q, []string{node})
 	if err != nil {
 		return false, err
 	}
-	return !splice.SameModule(desired, r.Targets[node].state(), r.Module), nil
+	return !parts.SameModule(nodes[node].Wanted, r.Targets[node].State, r.Module), nil
 }
 
 // endPredecessor ends the only release that r waits for, if r has a newer version and the other waits for a health check or a soak.
@@ -72,7 +72,7 @@ func (p *pass) hasUnreadOutcome(ctx context.Context, r *release) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if outcome, _ := node.Outcome(s.Module, s.Generation); outcome != "" {
+		if outcome, _ := node.OutcomeIn(s.Module, s.Generation); outcome != "" {
 			return true, nil
 		}
 	}
@@ -95,10 +95,10 @@ func (r *release) yieldsTo(later *release) bool {
 			continue
 		}
 		next := later.Targets[s.Node]
-		if !next.changes(r.Module) {
+		if !next.Changes(r.Module) {
 			return false
 		}
-		differs = differs || !splice.SameModule(r.Targets[s.Node].state(), next.state(), r.Module)
+		differs = differs || !parts.SameModule(r.Targets[s.Node].State, next.State, r.Module)
 	}
 	return differs
 }
@@ -116,7 +116,6 @@ func (r *runner) handOver(ctx context.Context, successor *release) error {
 	for _, s := range undo {
 		if serves(s) || (s.Module != r.Module && slices.ContainsFunc(undo, serves)) {
 			s.Undoes = r.contentToUndo(s)
-			s.Before = stateOf(s.before()) // its line is one of r's
 			successor.Inherited = append(successor.Inherited, s)
 			continue
 		}
@@ -138,12 +137,12 @@ func (r *runner) handOver(ctx context.Context, successor *release) error {
 	return r.store(ctx, r)
 }
 
-// contentToUndo returns the [splice.State.Content] that a restore step expects on its node.
+// contentToUndo returns the [parts.Set.Content] that a restore step expects on its node.
 func (r *release) contentToUndo(s step) string {
 	if s.Undoes != "" {
 		return s.Undoes
 	}
-	return r.Targets[s.Node].state().Content(s.Module)
+	return r.Targets[s.Node].State.Content(s.Module)
 }
 
 // undoSteps returns the steps that return to the last version that has succeeded: those for the release's own changes, and those
@@ -165,12 +164,12 @@ func (r *release) undoSteps() []step {
 }
 
 // lastSucceeded replaces the versions that an overruled release has left on its nodes.
-func (r *release) lastSucceeded(deployed versions) {
+func (r *release) lastSucceeded(deployed parts.Versions) {
 	for _, s := range r.Inherited {
 		switch {
 		case s.Module != r.Module:
-		case s.before().Has(r.Module):
-			deployed[s.Node] = s.before().Version(r.Module)
+		case s.Before.Has(r.Module):
+			deployed[s.Node] = s.Before.Version(r.Module)
 		default:
 			delete(deployed, s.Node)
 		}

@@ -6,17 +6,16 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/protocol/errorrate"
 	"github.com/mesh-control/mesh/reconcile/api"
-	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -44,38 +43,50 @@ func splitWaves(in api.PushIn) (waves []map[string]string, _ error) {
 	return waves, nil
 }
 
-// arrangeWaves checks the plans of the later waves now, and replaces their hashes by ones that the earlier waves cannot change. A provider
-// whose address changes joins the first wave with its consumers.
-func (s *service) arrangeWaves(ctx context.Context, tx pgx.Tx, waves []map[string]string, retry bool) ([]map[string]string, error) {
-	if len(waves) == 1 {
-		return waves, nil
+// reviewWaves checks the plans of all waves now. It returns the nodes of the first, and the waves as [arrangeWaves] does.
+func reviewWaves(
+	ctx context.Context, tx pgx.Tx, selection plan.Selection, waves []map[string]string, exact bool,
+) (review, []map[string]string, error) {
+	if err := delivery.CatchUp(ctx, tx); err != nil {
+		return review{}, nil, err
 	}
 	plans := map[string]string{}
 	for _, wave := range waves {
 		maps.Copy(plans, wave)
 	}
-	reviewed, err := s.delivery.ReadReviewed(ctx, tx, plans, retry)
+	all, err := reviewPlans(ctx, tx, selection, plans)
 	if err != nil {
-		return nil, err
+		return review{}, nil, err
 	}
-	moves, err := delivery.ReadAddressMoves(ctx, tx)
-	if err != nil {
-		return nil, err
-	}
-	first := maps.Clone(waves[0])
-	for _, r := range reviewed {
-		if r.Result.State == api.NodePushed {
-			plans[r.Result.Node] = r.ModulesHash()
+	if exact {
+		if err := all.requireAdmitted(); err != nil {
+			return review{}, nil, err
 		}
-		for _, move := range moves {
-			if slices.Contains(r.Changed, move.Provider) {
+	}
+	if len(waves) == 1 {
+		return all, waves, nil
+	}
+	waves = arrangeWaves(all, waves, plans)
+	first, err := reviewPlans(ctx, tx, selection, waves[0])
+	return first, waves, err
+}
+
+// arrangeWaves replaces the hashes by ones that the earlier waves cannot change. A provider whose address changes joins the first wave
+// with its consumers. plans has the hashes of all waves, and is emptied.
+func arrangeWaves(all review, waves []map[string]string, plans map[string]string) (arranged []map[string]string) {
+	first := maps.Clone(waves[0])
+	for _, n := range all.nodes {
+		if n.Result.State == api.NodePushed {
+			plans[n.Result.Node] = n.ModulesHash()
+		}
+		for _, move := range all.Moves {
+			if slices.Contains(n.Changed, move.Provider) {
 				for _, node := range move.InvolvedNodes() {
 					first[node] = ""
 				}
 			}
 		}
 	}
-	var arranged []map[string]string
 	for _, wave := range append([]map[string]string{first}, waves[1:]...) {
 		remaining := map[string]string{}
 		for node := range wave {
@@ -88,29 +99,7 @@ func (s *service) arrangeWaves(ctx context.Context, tx pgx.Tx, waves []map[strin
 			arranged = append(arranged, remaining)
 		}
 	}
-	return arranged, nil
-}
-
-// startDetached starts the push of an [api.PushWorkflow], and returns its ID.
-func (s *service) startDetached(ctx context.Context, tx pgx.Tx, in api.PushWorkflow) (string, error) {
-	if len(in.Waves) == 0 {
-		return "", &api.Error{Code: api.CodeInvalidInput, Message: "a push needs at least one wave"}
-	}
-	c := &extension.MethodContext{Context: s.ext, Caller: extension.Caller{Name: in.By}, Tx: tx}
-	push := &pushProgress{Whole: in.Whole, Detached: true, WaveSoak: in.WaveSoak}
-	_, id, err := s.startPush(ctx, c, api.PushIn{Retry: in.Retry, Whole: in.Whole, NoBackup: in.NoBackup}, in.Waves, push)
-	return strconv.FormatInt(id, 10), err
-}
-
-func (s *service) pause(ctx context.Context, tx pgx.Tx, id int64) error {
-	_, err := s.update(ctx, tx, id, func(r *runner) error {
-		if r.Pushing == nil {
-			return fmt.Errorf("pause release %d: it is no push", id)
-		}
-		r.Pushing.Paused = true
-		return r.save(ctx, tx, r.release)
-	})
-	return err
+	return arranged
 }
 
 // endWave starts the next wave once this one has been applied and has soaked, or else ends the push. It reports whether it started one.
@@ -179,14 +168,16 @@ func (p *pushRunner) checkWave(ctx context.Context) (waiting bool, cause string,
 			applied = entry.Applied
 		}
 	}
-	if p.Paused && len(p.Later) > 0 {
-		return false, ", because it was paused", nil
+	if p.WaveSoak > 0 {
+		if cause, err = p.findFailingReplica(ctx); err != nil {
+			return false, "", err
+		}
+		waiting = own.now.Sub(applied) < p.WaveSoak
 	}
-	if p.WaveSoak == 0 {
-		return false, "", nil
+	if cause == "" && !waiting && p.Paused && len(p.Later) > 0 {
+		cause = ", because it was paused"
 	}
-	cause, err = p.findFailingReplica(ctx)
-	return own.now.Sub(applied) < p.WaveSoak, cause, err
+	return waiting, cause, nil
 }
 
 // findFailingReplica describes a failure of a module that the push has changed, on a node of any wave so far, or returns "".
@@ -235,7 +226,11 @@ func (p *pushRunner) prepareNextWave(ctx context.Context) (*wave, error) {
 	}
 	in := api.PushIn{Plans: maps.Clone(p.Later[0]), Retry: own.Retry, Whole: p.Whole, NoBackup: own.NoBackup, SoakSeconds: p.SoakSeconds}
 	maps.DeleteFunc(in.Plans, func(node, _ string) bool { return !slices.Contains(known, node) })
-	return own.prepareWave(ctx, own.tx, in, nil, own.By)
+	reviewed, err := reviewPlans(ctx, own.tx, plan.Selection{Retry: own.Retry, IsRollout: p.Detached}, in.Plans)
+	if err != nil {
+		return nil, err
+	}
+	return own.prepareWave(ctx, own.tx, in, reviewed, own.By)
 }
 
 // checkNodes returns the selected nodes that have yet to apply their complete declarations, and those that will not. It skips the nodes that
@@ -247,7 +242,7 @@ func (p *pushRunner) checkNodes(ctx context.Context, selected func(*pushedNode) 
 	}
 	for _, node := range sortedKeys(p.Nodes) {
 		n, last := p.Nodes[node], own.cache.nodes[node]
-		if !selected(n) || last == nil || p.Failures[node].State == api.NodeSuspended {
+		if !selected(n) || !last.Exists() || p.Failures[node].State == api.NodeSuspended {
 			continue
 		}
 		report, generation := last.Report, own.Plan[n.Step].Generation
@@ -271,7 +266,7 @@ func (p *pushRunner) checkNodes(ctx context.Context, selected func(*pushedNode) 
 }
 
 // failsElsewhere reports whether a node's failure is that of a module which the push has not changed.
-func (p *pushRunner) failsElsewhere(last *replicas.Node) bool {
+func (p *pushRunner) failsElsewhere(last parts.Node) bool {
 	culprit := last.Report.Failures().Module()
-	return last.Report.Refused == 0 && last.ChangedIn[culprit] > 0 && !p.hasChanged(culprit)
+	return last.Report.Refused == 0 && last.Has(culprit) && !p.hasChanged(culprit)
 }

@@ -106,3 +106,25 @@ func TestWavesIgnoreAnEarlierFailureOfAnotherModule(t *testing.T) {
 	l.serve(l.pushWith(api.PushIn{Wave: "1"}, "n1", "n2", "n3")[0].Release, api.ReleaseSucceeded)
 	l.wantVersions("blog", "n1=2 n2=2 n3=2")
 }
+
+func TestPushLeavesTheNodesOfAPausedRolloutAlone(t *testing.T) {
+	l := newPushLab(t)
+	l.build("blog", "2")
+	id := reconciletest.Do(l.Mesh, api.RolloutStart, api.RolloutStartIn{Plans: l.plans("n1", "n2", "n3"), Wave: "1"}).ID
+	reconciletest.Do(l.Mesh, api.RolloutPause, api.RolloutRef{ID: id})
+	l.serveUntil("the push has ended", func() bool {
+		return len(reconciletest.Do(l.Mesh, api.ReleaseList, api.ReleaseListIn{Active: true}).Releases) == 0
+	})
+	plans := reconciletest.Do(l.Mesh, api.DeliveryPlan, api.PlanIn{Nodes: []string{"n1", "n2"}}).Nodes
+	if plans[0].Rollout != "" || plans[1].Rollout != id {
+		t.Errorf("plans = %+v, want only n2 in rollout %s", plans, id)
+	}
+	if got := l.push("n2"); got.State != api.PushConflict || !strings.Contains(got.Message, "mesh rollout cancel "+id) {
+		t.Errorf("push = %+v, want a conflict with the remedy", got)
+	}
+	l.wantVersions("blog", "n1=2 n2=1 n3=1")
+
+	reconciletest.Do(l.Mesh, api.RolloutCancel, api.RolloutRef{ID: id})
+	l.serve(l.push("n2").Release, api.ReleaseSucceeded)
+	l.wantVersions("blog", "n1=2 n2=2 n3=1")
+}

@@ -20,8 +20,9 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/plan"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -31,15 +32,15 @@ func (r *release) stopsForData() bool {
 }
 
 // requestScans asks all nodes at once, before the first step. Their reports would miss the latest writes.
-func (r *runner) requestScans(ctx context.Context, tx pgx.Tx, p *planner) error {
+func (r *runner) requestScans(ctx context.Context, tx pgx.Tx, p *planned) error {
 	if r.scanner.outcomes == nil || ownmodules.Has(r.Module) || (!r.stopsForData() && !r.NoBackup) {
 		return nil
 	}
 	isPreview := sync.OnceValues(func() (bool, error) { return inventory.IsPreview(ctx, tx, r.Module) })
 	r.Scans = scans{Commands: map[string]string{}, Reported: map[string]map[string][]string{}}
 	for _, s := range p.steps {
-		report := p.last[s.Node].Report
-		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.reachable(s.Node) {
+		report := p.Nodes[s.Node].Report
+		if (s.Kind != api.StepReplica && s.Kind != api.StepRemove) || !p.Reachable(s.Node) {
 			continue
 		}
 		in := written.ScanIn{Module: r.Module, Containers: p.replacedContainers(s.Node)}
@@ -62,21 +63,24 @@ func (r *runner) requestScans(ctx context.Context, tx pgx.Tx, p *planner) error 
 }
 
 // replacedContainers returns the value of [written.ScanIn.Containers].
-func (p *planner) replacedContainers(node string) map[string][]string {
-	last, next, module := p.last[node].State, p.Targets[node].state(), p.Module
+func (p *planned) replacedContainers(node string) map[string][]string {
+	last := p.Nodes[node].Set
+	next := p.Targets[node].State
+	module := p.Module
 	replaced := map[string][]string{}
+	migrates := sync.OnceValue(func() bool { return plan.Migrates(module, p.planSteps, last, next) })
 	for _, old := range last.ResourcesOf(module) {
 		envChanges := slices.ContainsFunc(next.ResourcesOf(module), func(file schema.Resource) bool {
-			return slices.Contains(old.EnvFiles, file.Path) && !splice.SameResource(last, next, file.ID)
+			return slices.Contains(old.EnvFiles, file.Path) && !parts.SameResource(last, next, file.ID)
 		})
-		if old.Type != schema.TypeContainer || (!envChanges && splice.SameResource(last, next, old.ID)) {
+		if old.Type != schema.TypeContainer || (!envChanges && parts.SameResource(last, next, old.ID)) {
 			continue
 		}
 		successor, _ := next.Resource(old.ID)
 		rules := schema.PathRulesOf(successor.Labels)
 		replaced[old.ID] = slices.Concat(rules.Keep, rules.Discard)
 		for _, m := range successor.Mounts {
-			if projectdir.NameOf(module, m) != "" && !m.ReadOnly && (m.Disposable || !p.migrates(node)) {
+			if projectdir.NameOf(module, m) != "" && !m.ReadOnly && (m.Disposable || !migrates()) {
 				replaced[old.ID] = append(replaced[old.ID], path.Clean(m.Target))
 			}
 		}
@@ -84,34 +88,12 @@ func (p *planner) replacedContainers(node string) map[string][]string {
 	return replaced
 }
 
-// migrates reports whether a release job of a new build precedes the replica on a node. It cannot see files that are still in
-// the old container.
-func (p *planner) migrates(node string) bool {
-	hasJob := slices.ContainsFunc(p.steps, func(s step) bool { return s.Kind == api.StepJob && s.Module == p.Module })
-	return hasJob && p.last[node].Modules[p.Module] != p.Targets[node].state().Modules[p.Module]
-}
-
-// checkKeptBeforeJobs holds back a migration until the kept paths are in their volumes.
-func (p *planner) checkKeptBeforeJobs(node string) *api.Blocked {
-	for _, next := range p.Targets[node].state().ResourcesOf(p.Module) {
-		for _, kept := range schema.PathRulesOf(next.Labels).Keep {
-			if old, runs := p.last[node].Resource(next.ID); runs && p.migrates(node) && !written.Covers(schema.PathRulesOf(old.Labels).Keep, kept) {
-				return &api.Blocked{
-					Module: p.Module, Reason: compose.DataElsewhere, Message: "its release job would not see " + kept + ", which is not in a volume yet",
-					Remedy: "first run mesh deploy " + p.Module + " --keep-build",
-				}
-			}
-		}
-	}
-	return nil
-}
-
 // revokeNoPoint keeps the --no-backup of a failed release from applying to the next change.
 func (r *runner) revokeNoPoint(ctx context.Context) error {
 	if !r.NoBackup || r.Failure == "" {
 		return nil
 	}
-	existing, err := replicas.ReadNodes(ctx, r.tx, sortedKeys(r.Scans.Commands))
+	existing, err := delivery.ReadPushedBriefly(ctx, r.tx, sortedKeys(r.Scans.Commands))
 	if err != nil {
 		return err
 	}
@@ -227,16 +209,8 @@ func (r *runner) stopForData(ctx context.Context, found []api.WrittenPath) error
 
 // undecidedData returns the files for which the release stops, among those that it would delete.
 func (r *release) undecidedData(ctx context.Context, q extension.Queryer, known inventory.Paths, found []api.WrittenPath) ([]api.WrittenPath, error) {
-	found = slices.DeleteFunc(found, func(p api.WrittenPath) bool {
-		_, stays := r.Targets[p.Node].state().Resource(p.Resource)
-		if stays {
-			return p.Startup && p.Storable // the new container gets the key
-		}
-		return known.Covers(p) // no new container carries the rule; the files go into a restore point
-	})
-	hasDatabase := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return p.Database })
-	hasData := slices.ContainsFunc(found, func(p api.WrittenPath) bool { return !p.Startup || p.Storable })
-	if !hasData || (known.Unchecked && !hasDatabase) {
+	found = plan.UndecidedData(r.Targets, known, found)
+	if len(found) == 0 {
 		return nil, nil
 	}
 	isPreview, err := inventory.IsPreview(ctx, q, r.Module)
@@ -280,59 +254,4 @@ func isReplaced(point written.Point, node string, restored []api.BackupPart) boo
 		}
 	}
 	return len(point.Paths) > 0
-}
-
-// checkKeptVolumes holds back a deploy that would leave a kept path's data behind, because it renames the container or mounts
-// something else there.
-func (p *planner) checkKeptVolumes(ctx context.Context, q extension.Queryer, node string, volumes []schema.Volume) (*api.Blocked, error) {
-	volumes = slices.DeleteFunc(volumes, func(v schema.Volume) bool {
-		_, _, isKept := written.ParseVolumeName(v.Name)
-		return !isKept
-	})
-	before, after := p.last[node].Modules[p.Module], p.Targets[node].state().Modules[p.Module]
-	if len(volumes) == 0 || p.Kind != api.ReleaseDeploy || before == after {
-		return nil, nil
-	}
-	manifests, err := inventory.Documents(ctx, q, []string{before, after}) // a stopped module declares no containers
-	if err != nil {
-		return nil, err
-	}
-	known, err := inventory.ReadPaths(ctx, q, p.Module)
-	if err != nil {
-		return nil, err
-	}
-	for _, v := range volumes {
-		container, kept, _ := written.ParseVolumeName(v.Name)
-		name, replaced := successorVolume(manifests[before], manifests[after], container, kept)
-		if !replaced || v.HasName(name) || slices.Contains(known.Rules, api.PathRule{Container: container, Path: kept}) {
-			continue
-		}
-		remedy := fmt.Sprintf("to start without it: mesh volume discard %s/%s %s", p.Module, container, compose.QuoteGrant(kept))
-		if name != "" {
-			remedy = fmt.Sprintf("to keep the data: mesh volume rename %s %s; %s", compose.QuoteGrant(p.Module+"/"+v.Name), compose.QuoteGrant(name), remedy)
-		}
-		return &api.Blocked{
-			Module: p.Module, Reason: compose.DataElsewhere, Volume: v.Name, Remedy: remedy,
-			Message: fmt.Sprintf("the new version would not get the data that %s keeps at %s", container, kept),
-		}, nil
-	}
-	return nil, nil
-}
-
-// successorVolume returns the volume that a new version would use in place of a kept path's. It is "" for a path on the node.
-func successorVolume(before, after schema.Manifest, container, kept string) (name string, replaced bool) {
-	has := func(m schema.Manifest, id string) bool {
-		return slices.ContainsFunc(m.Resources, func(r schema.Resource) bool { return r.ID == id })
-	}
-	for _, r := range after.Resources {
-		renamed := r.Type == schema.TypeContainer && has(before, container) && !has(after, container) && !has(before, r.ID)
-		if r.ID != container && !renamed {
-			continue
-		}
-		if i := slices.IndexFunc(r.Mounts, func(m schema.Mount) bool { return path.Clean(m.Target) == kept }); i >= 0 {
-			return projectdir.NameOf(after.Module, r.Mounts[i]), true
-		}
-		return written.VolumeName(r.ID, kept), renamed
-	}
-	return "", false
 }

@@ -50,7 +50,7 @@ func Forget(ctx context.Context, c *extension.Context, tx pgx.Tx, module string)
 	}
 	for _, forget := range []func(context.Context, pgx.Tx, string) error{
 		moduledata.ForgetPlace, inventory.ForgetManifest, releases.ForgetModule, jobs.ForgetModule, inventory.ForgetPasswords, capacity.ForgetOwners,
-		delivery.ForgetKeptVersions,
+		delivery.ForgetKeptVersions, delivery.ForgetModule,
 	} {
 		if err := forget(ctx, tx, module); err != nil {
 			return err

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/model/queue"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 )
 
 // PendingError says what a step waits for.
@@ -89,7 +89,7 @@ func (s Steps) needsRelease(ctx context.Context) (bool, error) {
 	if len(nodes) > 0 {
 		return true, nil
 	}
-	logins, err := replicas.NodesWithLogins(ctx, s.Store, s.Module)
+	logins, err := delivery.NodesWithLogins(ctx, s.Store, s.Module)
 	if err != nil {
 		return false, err
 	}

@@ -11,11 +11,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mesh-control/mesh/internal/store"
+	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
-	"github.com/mesh-control/mesh/reconcile/internal/release/replicas"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -47,7 +47,10 @@ func closeIfUpgraded(ctx context.Context, c *extension.Context, tx pgx.Tx, migra
 	if err := inventory.LockAssignments(ctx, tx); err != nil { // no rollback can start now
 		return "", err
 	}
-	versions, err := replicas.Versions(ctx, tx, module)
+	if err := delivery.CatchUp(ctx, tx); err != nil {
+		return "", err
+	}
+	versions, err := delivery.SentVersions(ctx, tx, module)
 	if err != nil {
 		return "", err
 	}
@@ -76,18 +79,16 @@ func isUpgraded(ctx context.Context, tx pgx.Tx, names []string) (bool, error) {
 	if err != nil || releasing {
 		return false, err
 	}
-	nodes, err := replicas.ReadNodes(ctx, tx, names)
+	nodes, err := delivery.ReadPushedBriefly(ctx, tx, names)
 	if err != nil {
 		return false, err
 	}
-	for name, node := range nodes {
-		outcome, _ := node.Outcome(module, node.ChangedIn[module])
-		if outcome != "applied" || !node.Serves(module) {
+	for _, node := range nodes {
+		if node.Running(module).Outcome != api.NodeApplied || !node.Serves(module) {
 			return false, nil
 		}
-		pushed, err := delivery.LastPushed(ctx, tx, name)
-		if err != nil || compose.DeclaredProtocol(module, pushed.Resources) < schema.Protocol {
-			return false, err
+		if compose.DeclaredProtocol(module, node.ResourcesOf(module)) < schema.Protocol {
+			return false, nil
 		}
 	}
 	return true, nil

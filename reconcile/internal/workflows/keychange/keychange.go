@@ -24,6 +24,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 )
 
 //go:embed migrations/*.sql
@@ -32,6 +33,7 @@ var migrations embed.FS
 // Config configures the extension.
 type Config struct {
 	Delivery       *delivery.Delivery
+	Composer       desired.Composer
 	ReissueBuilder func(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) error
 
 	started time.Time

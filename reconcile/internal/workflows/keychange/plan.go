@@ -5,14 +5,14 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
 // nodePlan is what one pass sends to a node.
 type nodePlan struct {
 	node     string
-	next     splice.State
+	next     parts.Set
 	changes  bool
 	modules  []string // those that get their new credentials
 	skipped  []string // unassigned or held back, so that only a push can change them
@@ -21,13 +21,13 @@ type nodePlan struct {
 
 func (p *pass) plan(node string) nodePlan {
 	last, draft := p.nodes[node].pushed, p.drafts[node]
-	plan := nodePlan{node: node, next: last.State}
+	plan := nodePlan{node: node, next: last.Set}
 	if update := p.updates[node]; update != nil {
-		plan.next = plan.next.WithRegistry(draft.State)
+		plan.next = plan.next.WithAddresses(draft.Set)
 		p.planModules(&plan, update)
 	}
-	plan.next = plan.next.WithGrants(draft.State, p.changedGrants(node))
-	plan.changes = len(splice.Changed(last.State, plan.next)) > 0 || !splice.SameAddresses(last.State, plan.next)
+	plan.next = plan.next.WithGrants(draft.Set, p.changedGrants(node))
+	plan.changes = len(parts.Changed(last.Set, plan.next)) > 0 || !parts.SameAddresses(last.Set, plan.next)
 	return plan
 }
 
@@ -45,7 +45,7 @@ func (p *pass) planModules(plan *nodePlan, update *nodeUpdate) {
 			plan.obstacle = obstacle
 		case ready:
 			plan.modules = append(plan.modules, module)
-			plan.next = plan.next.WithModule(draft.State, module).WithDataGeneration(last.State, module)
+			plan.next = plan.next.WithModule(draft.Set, module).WithData(last.Set, module)
 			proceeds = true
 		default:
 			proceeds = true
@@ -74,7 +74,8 @@ func (p *pass) describeStalled(node string) string {
 
 // changedGrants returns the IDs of the old and new grants that differ, for the logins that are due on a provider's node.
 func (p *pass) changedGrants(node string) []string {
-	last, draft := p.nodes[node].pushed.State, p.drafts[node]
+	last := p.nodes[node].pushed.Set
+	draft := p.drafts[node]
 	due := map[schema.GrantID]bool{}
 	for _, grant := range p.dueGrants(node) {
 		// A busy consumer's release replaces its own grants. A provider that is held back has none in the draft.
@@ -84,7 +85,7 @@ func (p *pass) changedGrants(node string) []string {
 	changed := func(grant schema.GrantID) bool {
 		id := grant.String()
 		grant.Serial = 0
-		return due[grant] && !splice.SameResource(last, draft.State, id)
+		return due[grant] && !parts.SameResource(last, draft.Set, id)
 	}
 	return append(last.Grants(changed), draft.Grants(changed)...)
 }

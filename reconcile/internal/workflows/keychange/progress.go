@@ -16,7 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/machines/dispatch"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -116,7 +116,7 @@ func (s *sentModule) advance(ctx context.Context, c *extension.Context, tx pgx.T
 }
 
 // resourcesToRestart returns the containers and services that would keep using the old value of one of their module's secret files.
-func resourcesToRestart(last, next splice.State, module string) (ids []string) {
+func resourcesToRestart(last, next parts.Set, module string) (ids []string) {
 	if module == "postgres" { // its provisioner applies the files to the running server
 		return nil
 	}
@@ -130,7 +130,7 @@ func resourcesToRestart(last, next splice.State, module string) (ids []string) {
 	}
 	for _, r := range resources {
 		keepsRunning := r.Type == schema.TypeService || (r.Type == schema.TypeContainer && !r.RunOnce)
-		if keepsRunning && splice.SameResource(last, next, r.ID) {
+		if keepsRunning && parts.SameResource(last, next, r.ID) {
 			ids = append(ids, r.ID)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/access/iam"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/schema"
@@ -24,7 +25,7 @@ import (
 // nodeState is a node with its last push.
 type nodeState struct {
 	compose.Node
-	pushed delivery.Pushed
+	pushed parts.Node
 }
 
 func (n nodeState) runsControlPlane() bool {
@@ -133,7 +134,7 @@ func findUnfinished(ctx context.Context, q extension.Queryer) ([]string, error) 
 func predictRestarts(nodes []nodeState) []string {
 	modules := map[string]bool{}
 	for _, node := range nodes {
-		for _, r := range node.pushed.Resources {
+		for _, r := range node.pushed.Resources() {
 			grant, isGrant := schema.ParseGrantID(r.ID)
 			_, isVM := vm.ConfigOf(r)
 			switch {

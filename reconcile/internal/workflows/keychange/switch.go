@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -118,7 +116,7 @@ func (s Switch) record(ctx context.Context, tx pgx.Tx, nodes []nodeState) error 
 		return fmt.Errorf("record the new keys: %w", err)
 	}
 	for _, node := range nodes {
-		update := nodeUpdate{Unsent: slices.Sorted(maps.Keys(node.pushed.Modules))}
+		update := nodeUpdate{Unsent: node.pushed.Modules()}
 		if err := update.save(ctx, tx, node.Name); err != nil {
 			return err
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -23,9 +23,6 @@ import (
 // reconnectTimeout is how long after the controller's start a silent node counts as updating. The switch stops the controller and
 // restarts the broker, so every node has been silent, and a client that stopped waiting then would leave modules with revoked logins.
 const reconnectTimeout = 2 * time.Minute
-
-// errPushedMeanwhile ends a pass whose drafts are of versions that a concurrent release has replaced.
-var errPushedMeanwhile = errors.New("a node was pushed during the update of its credentials")
 
 // pass is one run of the reconciler. It sends the providers their new grants, and the modules whose grants are in place their new
 // credentials.
@@ -38,11 +35,11 @@ type pass struct {
 	busy     []string // the modules with a release, restore or move
 	silent   []string
 	sections map[string]extension.Section
-	drafts   map[string]delivery.Draft
+	drafts   map[string]desired.Draft
 }
 
 func (config Config) updateNodes(ctx context.Context, run *extension.Run, _ string) (string, error) {
-	p := &pass{Config: config, c: run.Context, drafts: map[string]delivery.Draft{}}
+	p := &pass{Config: config, c: run.Context, drafts: map[string]desired.Draft{}}
 	if err := p.read(ctx, run.Store); err != nil {
 		return "", err
 	}
@@ -53,7 +50,7 @@ func (config Config) updateNodes(ctx context.Context, run *extension.Run, _ stri
 		return "", err
 	}
 	err := run.Tx(ctx, func(tx pgx.Tx) error { return p.advance(ctx, tx) })
-	if errors.Is(err, errPushedMeanwhile) {
+	if errors.Is(err, delivery.ErrChanged) { // the drafts are of versions that a concurrent release has replaced
 		err = nil
 	}
 	return extension.SyncAgain, err
@@ -86,7 +83,7 @@ func (p *pass) read(ctx context.Context, q extension.Queryer) (err error) {
 func (p *pass) readSections(ctx context.Context) (err error) {
 	p.sections = map[string]extension.Section{}
 	for _, node := range slices.Concat(p.consumerNodes(), p.providerNodes()) {
-		if p.sections[node], err = delivery.SectionsOfNode(ctx, p.c, node); err != nil {
+		if p.sections[node], err = desired.SectionsOfNode(ctx, p.c, node); err != nil {
 			return err
 		}
 	}
@@ -108,7 +105,7 @@ func (p *pass) dueGrants(node string) (grants []schema.GrantID) {
 	if !p.isTrusted(node) {
 		return nil
 	}
-	for _, r := range p.nodes[node].pushed.Resources {
+	for _, r := range p.nodes[node].pushed.Resources() {
 		grant, isGrant := schema.ParseGrantID(r.ID)
 		if isGrant && (p.isActive(node) || (p.isActive(grant.Node) && slices.Contains(p.updates[grant.Node].Unsent, grant.Consumer))) {
 			grants = append(grants, grant)
@@ -197,14 +194,15 @@ func (p *pass) startAndCheck(ctx context.Context, tx pgx.Tx, node string) error 
 
 // compose drafts a node with the versions that it was last sent.
 func (p *pass) compose(ctx context.Context, tx pgx.Tx, node string) error {
-	versions, err := delivery.PushedVersions(ctx, tx, p.nodes[node].pushed.State)
+	versions, err := desired.PushedVersions(ctx, tx, p.nodes[node].pushed.Set)
 	if err != nil {
 		return err
 	}
-	draft, err := p.Delivery.ComposeDraft(ctx, p.c, tx, node, p.sections[node], versions)
+	drafts, err := p.Composer.Draft(ctx, p.c, tx, desired.Request{Node: node, Sections: p.sections[node], Versions: versions})
 	if err != nil {
 		return err
 	}
+	draft := drafts[0]
 	p.drafts[node] = draft
 	return p.c.Work.EnqueueMany(ctx, tx, extension.ComposeKind, draft.Stale)
 }
@@ -222,27 +220,21 @@ func (p *pass) send(ctx context.Context, tx pgx.Tx, plan nodePlan) error {
 	}
 	generation := last.Generation
 	if plan.changes {
-		edit := func(current delivery.Pushed) (splice.State, error) {
-			if current.Generation != last.Generation {
-				return splice.State{}, errPushedMeanwhile
-			}
-			return plan.next, nil
-		}
-		var err error
-		generation, err = p.Delivery.Send(ctx, p.c, tx, delivery.Update{Node: plan.node, By: requestedBy, Edit: edit})
+		sent, err := p.Delivery.Send(ctx, p.c, tx, delivery.Origin{By: requestedBy}, delivery.UpdateTo(last, plan.next))
 		if err != nil {
 			return err
 		}
+		generation = sent[plan.node].Generation
 		if err := p.c.Desired.Invalidate(ctx, tx, plan.node); err != nil { // a module that is held back keeps its last push
 			return err
 		}
 	}
 	for _, module := range plan.modules {
-		update.markSent(module, &sentModule{Generation: generation, Restart: resourcesToRestart(last.State, plan.next, module)})
+		update.markSent(module, &sentModule{Generation: generation, Restart: resourcesToRestart(last.Set, plan.next, module)})
 	}
 	return nil
 }
 
-func isBlocked(draft delivery.Draft, module string) bool {
+func isBlocked(draft desired.Draft, module string) bool {
 	return !draft.Has(module) || slices.ContainsFunc(draft.Blocked, func(b api.Blocked) bool { return b.Module == module })
 }

@@ -77,6 +77,7 @@ func (p *commitPush) start(ctx context.Context, r commitRun) error {
 	if in.Expect == "" {
 		noteWarnings(r, plan)
 	}
+	selection.Unreviewed = in.Expect == ""
 	return p.push(ctx, r, selection, behind)
 }
 
@@ -108,7 +109,7 @@ func concludeCommitBuilds(ctx context.Context, r commitRun) error {
 func planHashes(plan api.PlanOut, selected func(api.NodePlan) bool) map[string]string {
 	hashes := map[string]string{}
 	for _, n := range plan.Nodes {
-		if n.Suspended == "" && selected(n) {
+		if n.Suspended == "" && n.Rollout == "" && selected(n) {
 			hashes[n.Node] = n.Hash
 		}
 	}
@@ -197,8 +198,12 @@ func (p *commitPush) noteHolds(ctx context.Context, r commitRun, plan api.PlanOu
 	}
 	p.Unserved = nil
 	suspended := map[string]string{}
+	rollouts := map[string]string{}
 	for _, n := range plan.Nodes {
 		suspended[n.Node] = n.Suspended
+		if n.Behind {
+			rollouts[n.Node] = n.Rollout
+		}
 	}
 	for _, a := range assignments {
 		_, isStated := r.Contents.Fingerprints[a.Module]
@@ -212,6 +217,11 @@ func (p *commitPush) noteHolds(ctx context.Context, r commitRun, plan api.PlanOu
 			set(&p.Unserved, a.Module, hold{Message: "it keeps its promoted build until its source changes", Deliberate: true})
 		case r.Order.Changed[a.Module] && suspended[a.Node] != "":
 			set(&p.Unserved, a.Module, hold{Message: a.Node + " is " + suspended[a.Node], Remedy: "mesh node resume " + a.Node, Deliberate: true})
+		case r.Order.Changed[a.Module] && rollouts[a.Node] != "":
+			id := rollouts[a.Node]
+			set(&p.Unserved, a.Module, hold{
+				Message: a.Node + " is part of unfinished rollout " + id, Remedy: "mesh rollout cancel " + id + ", or wait for it",
+			})
 		}
 	}
 	for _, n := range plan.Nodes {

@@ -233,12 +233,8 @@ func readReplicas(ctx context.Context, q extension.Queryer, modules []string) (m
 	if err != nil {
 		return nil, err
 	}
-	unchanged, err := delivery.ReadUnchanged(ctx, q, nodes)
-	if err != nil {
-		return nil, err
-	}
 	for _, a := range assignments {
-		digests = append(digests, pushed[a.Node].Modules[a.Module])
+		digests = append(digests, pushed[a.Node].Manifest(a.Module))
 	}
 	manifests, err := inventory.Documents(ctx, q, digests)
 	if err != nil {
@@ -246,8 +242,7 @@ func readReplicas(ctx context.Context, q extension.Queryer, modules []string) (m
 	}
 	for i, a := range assignments {
 		last := pushed[a.Node]
-		outcome, _ := last.Outcome(a.Module)
-		applied := last.Has(a.Module) && (outcome == api.NodeApplied || unchanged.StillApplied(last, a.Module))
+		applied := last.Has(a.Module) && last.Running(a.Module).Outcome == api.NodeApplied
 		replicas[a.Module] = append(replicas[a.Module], pushedReplica{source: manifests[digests[i]].Source, pinned: a.At != "", applied: applied})
 	}
 	return replicas, nil

@@ -198,11 +198,7 @@ func checkOpensNoRoute(ctx context.Context, q extension.Queryer, node string) er
 	if err != nil {
 		return err
 	}
-	next, err := delivery.ReadComposed(ctx, q, node)
-	if err != nil {
-		return err
-	}
-	if found := protection.Loosenings(last.Resources, next.Resources); len(found) > 0 {
+	if found := protection.Loosenings(last.Resources(), last.Wanted.Resources()); len(found) > 0 {
 		return &api.Error{
 			Code: api.CodeBlocked, Message: "a push to " + node + " would release a pending change: " + found[0].Message,
 			Remedy: "mesh deploy " + found[0].Module + " --keep-build shows its plan",

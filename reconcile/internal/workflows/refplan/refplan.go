@@ -18,21 +18,22 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 )
 
 type planner struct {
 	builds   *builds.Builds
-	delivery *delivery.Delivery
+	composer desired.Composer
 }
 
 // Extension returns the extension to register with the controller.
-func Extension(b *builds.Builds, d *delivery.Delivery) extension.Extension {
+func Extension(b *builds.Builds, composer desired.Composer) extension.Extension {
 	return extension.Extension{
 		Name:     "ref-plans",
 		Requires: []string{"state", "delivery"},
 		API: func(*extension.Context) []extension.Method {
-			return []extension.Method{extension.Handle(api.StatePlanRef, extension.Options{LongPoll: true, Validate: extension.Valid(validate)}, planner{b, d}.plan)}
+			options := extension.Options{LongPoll: true, Validate: extension.Valid(validate)}
+			return []extension.Method{extension.Handle(api.StatePlanRef, options, planner{b, composer}.plan)}
 		},
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/release/releases"
 	"github.com/mesh-control/mesh/reconcile/internal/workflows/state"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -45,7 +46,7 @@ func (r *rehearsal) run(ctx context.Context, prune bool, sections map[string]ext
 		return err
 	}
 	slices.Sort(r.out.Builds)
-	if err := r.delivery.Rehearse(ctx, r.c.Context, r.c.Tx, sections, &r.out); err != nil {
+	if err := releases.Rehearse(ctx, r.c.Context, r.c.Tx, r.composer, sections, &r.out); err != nil {
 		return err
 	}
 	for i := range r.out.Nodes {

@@ -128,7 +128,7 @@ func drainNode(ctx context.Context, a *cli.App, client *apiclient.Client, in api
 	if err != nil {
 		return err
 	}
-	if before, err = pushes.ExcludeUnpushableNodes(a, before, nil, false); err != nil {
+	if before, err = pushes.ExcludeUnpushableNodes(a, before, false); err != nil {
 		return err
 	}
 	// The destinations get only the moved replicas.

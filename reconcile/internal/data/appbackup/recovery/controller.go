@@ -10,12 +10,14 @@ import (
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduleversion"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 )
 
 // Controller has the other parts of the controller that a recovery uses.
 type Controller struct {
 	Backups  Backups
 	Delivery *delivery.Delivery
+	Composer desired.Composer
 	Releases extension.Workflows
 	// ReaddressBuilder tells a node's builder the mesh's new address.
 	ReaddressBuilder func(ctx context.Context, tx pgx.Tx, node string) error

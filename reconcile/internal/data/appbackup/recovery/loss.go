@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
@@ -53,13 +53,9 @@ func readRunningVersions(ctx context.Context, q extension.Queryer) (map[string]*
 		if err != nil {
 			return nil, err
 		}
-		nodes[name] = &recoveredNode{State: api.StepPending, Outdated: outdated, Versions: map[string]splice.Version{}}
-		for module := range last.Modules {
-			running, err := delivery.ReadRunning(ctx, q, last, module)
-			if err != nil {
-				return nil, err
-			}
-			nodes[name].Versions[module] = running.Version(module)
+		nodes[name] = &recoveredNode{State: api.StepPending, Outdated: outdated, Versions: map[string]parts.Version{}}
+		for module := range last.Manifests() {
+			nodes[name].Versions[module] = last.Deployed(module).Version(module)
 		}
 	}
 	return nodes, nil
@@ -89,12 +85,12 @@ func (r *Progress) reopen(module string) *recoveredModule {
 }
 
 // hasReported reports whether a node has reported to the restored mesh.
-func hasReported(last delivery.Pushed) bool {
+func hasReported(last parts.Node) bool {
 	return last.Report.Node != "" && !inventory.PredatesRestore(last.Report)
 }
 
 // HasSurvived reports whether a node's machine is known to be the one that ran its modules.
-func HasSurvived(last delivery.Pushed) bool {
+func HasSurvived(last parts.Node) bool {
 	return hasReported(last) && (protocol.RunningGeneration(last.Report) > 0 || len(last.Report.Resources) > 0)
 }
 

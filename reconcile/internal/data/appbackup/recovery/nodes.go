@@ -16,9 +16,10 @@ import (
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/data/appbackup/survey"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
+	"github.com/mesh-control/mesh/reconcile/internal/release/desired"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -134,13 +135,13 @@ func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node
 		node.set(api.StepDeferred, obstacle)
 	case node.Lost:
 		return r.reinstall(ctx, tx, node, last)
-	case last.Restored && !HasSurvived(last) && len(last.Resources) > 0:
+	case last.Restored && !HasSurvived(last) && len(last.Resources()) > 0:
 		return failure("is a new machine; to restore its data, repeat the recovery's command with --lost " + name)
 	case last.Restored && protocol.RunningGeneration(last.Report) > last.Generation:
 		return r.reconnectChanged(ctx, tx, node, last)
 	default:
 		if last.Restored {
-			if _, err := r.send(ctx, tx, last, last.State, slices.Collect(maps.Keys(node.Versions))); err != nil {
+			if _, err := r.send(ctx, tx, last, last.Set, slices.Collect(maps.Keys(node.Versions))); err != nil {
 				return err
 			}
 		}
@@ -150,7 +151,7 @@ func (r recoverer) advanceNode(ctx context.Context, tx pgx.Tx, name string, node
 }
 
 // nodeObstacle returns why a node cannot be sent a declaration, with the remedy, or "".
-func (r recoverer) nodeObstacle(name string, node *recoveredNode, last delivery.Pushed) string {
+func (r recoverer) nodeObstacle(name string, node *recoveredNode, last parts.Node) string {
 	switch conflicts := r.data.Conflicts.On(name); {
 	case !hasReported(last) && name == r.FirstNode:
 		return "has not reported; see mesh-genesis status there"
@@ -171,7 +172,7 @@ func (r recoverer) nodeObstacle(name string, node *recoveredNode, last delivery.
 }
 
 // hidesChanges reports whether a surviving node may have been changed after the backup, and its host cannot return its declaration.
-func hidesChanges(last delivery.Pushed) bool {
+func hidesChanges(last parts.Node) bool {
 	running := protocol.RunningGeneration(last.Report)
 	if running == 0 {
 		return HasSurvived(last)
@@ -180,10 +181,10 @@ func hidesChanges(last delivery.Pushed) bool {
 }
 
 // reinstall sends a lost node's new machine the modules that it ran. Those without their data are stopped, so they get no container.
-func (r recoverer) reinstall(ctx context.Context, tx pgx.Tx, node *recoveredNode, last delivery.Pushed) error {
-	base := last.State
+func (r recoverer) reinstall(ctx context.Context, tx pgx.Tx, node *recoveredNode, last parts.Node) error {
+	base := last.Set
 	if last.Restored { // its secrets are sealed to the old machine
-		base = splice.Empty(last.Node)
+		base = parts.Set{Node: last.Node}
 	}
 	unsent := slices.DeleteFunc(slices.Clone(node.Unsent), func(module string) bool {
 		return base.Has(module) || !slices.Contains(r.data.Assigned[module], last.Node) // an operator has deployed or removed it
@@ -225,8 +226,8 @@ func (r recoverer) usedDatabases(module string) []api.BackupPart {
 
 // send pushes base with the given modules at their backed-up versions, composed for the present addresses and keys. Unlike a push,
 // it deploys no pending change and runs no release job. It returns the modules that could be composed.
-func (r recoverer) send(ctx context.Context, tx pgx.Tx, last delivery.Pushed, base splice.State, modules []string) (sent []string, _ error) {
-	node, versions := r.Nodes[last.Node], map[string]splice.Version{}
+func (r recoverer) send(ctx context.Context, tx pgx.Tx, last parts.Node, base parts.Set, modules []string) (sent []string, _ error) {
+	node, versions := r.Nodes[last.Node], map[string]parts.Version{}
 	for _, module := range modules {
 		if !node.getsNewestBuild(module) {
 			versions[module] = node.Versions[module]
@@ -237,10 +238,11 @@ func (r recoverer) send(ctx context.Context, tx pgx.Tx, last delivery.Pushed, ba
 			return nil, err
 		}
 	}
-	draft, err := r.Delivery.ComposeDraft(ctx, r.c, tx, last.Node, r.sections[last.Node], versions)
+	drafts, err := r.Composer.Draft(ctx, r.c, tx, desired.Request{Node: last.Node, Sections: r.sections[last.Node], Versions: versions})
 	if err != nil {
 		return nil, err
 	}
+	draft := drafts[0]
 	sent = slices.DeleteFunc(slices.Clone(modules), func(module string) bool { return !draft.Has(module) })
 	for _, b := range draft.Blocked {
 		sent, r.blocked[b.Module] = without(sent, []string{b.Module}), b
@@ -248,14 +250,11 @@ func (r recoverer) send(ctx context.Context, tx pgx.Tx, last delivery.Pushed, ba
 	if len(sent) == 0 && node.State == api.StepDone {
 		return nil, nil
 	}
-	next := draft.State
-	for _, module := range without(slices.AppendSeq(slices.Collect(maps.Keys(base.Modules)), maps.Keys(draft.Modules)), sent) {
+	next := draft.Set
+	for _, module := range without(append(base.Modules(), draft.Modules()...), sent) {
 		next = next.WithModule(base, module)
 	}
-	_, err = r.Delivery.Send(ctx, r.c, tx, delivery.Update{
-		Node: last.Node, By: r.By, Order: draft.State,
-		Edit: func(delivery.Pushed) (splice.State, error) { return r.withValidGrants(next, base), nil },
-	})
+	_, err = r.Delivery.Send(ctx, r.c, tx, delivery.Origin{By: r.By}, delivery.UpdateTo(last, r.withValidGrants(next, base)))
 	if err != nil {
 		return nil, err
 	}
@@ -264,7 +263,7 @@ func (r recoverer) send(ctx context.Context, tx pgx.Tx, last delivery.Pushed, ba
 
 // withValidGrants returns next with the grants of base, and the new ones of the replicas that ran. A new machine's first declaration
 // has none for a lost database: its provider would refuse them until the restore has created it.
-func (r recoverer) withValidGrants(next, base splice.State) splice.State {
+func (r recoverer) withValidGrants(next, base parts.Set) parts.Set {
 	neverRan := next.Grants(func(g schema.GrantID) bool {
 		return r.Nodes[g.Node] == nil || r.Nodes[g.Node].Versions[g.Consumer].Manifest == ""
 	})
@@ -278,7 +277,7 @@ func (r recoverer) withValidGrants(next, base splice.State) splice.State {
 		return next
 	}
 	if node.State != api.StepDone {
-		base = splice.State{}
+		base = parts.Set{}
 	}
 	return next.WithGrants(base, next.Grants(func(g schema.GrantID) bool {
 		isServed := func(d api.BackupPart) bool { return d.Provider == g.Provider }

@@ -10,7 +10,7 @@ import (
 	protocol "github.com/mesh-control/mesh/internal/protocol/recovery"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -41,11 +41,11 @@ func (s *step) set(state, message string) { s.State, s.Message = state, message 
 
 type recoveredNode struct {
 	step
-	Lost     bool                      `json:"lost,omitempty"`
-	Outdated bool                      `json:"outdated,omitempty"` // its host was of an earlier release at the backup
-	Versions map[string]splice.Version `json:"versions"`           // what it ran at the backup, by module
-	Unsent   []string                  `json:"unsent,omitempty"`   // the modules that a lost node has yet to be sent
-	Command  string                    `json:"command,omitempty"`  // that reads a surviving node's declaration
+	Lost     bool                     `json:"lost,omitempty"`
+	Outdated bool                     `json:"outdated,omitempty"` // its host was of an earlier release at the backup
+	Versions map[string]parts.Version `json:"versions"`           // what it ran at the backup, by module
+	Unsent   []string                 `json:"unsent,omitempty"`   // the modules that a lost node has yet to be sent
+	Command  string                   `json:"command,omitempty"`  // that reads a surviving node's declaration
 }
 
 type recoveredModule struct {

@@ -14,7 +14,7 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/model/splice"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
@@ -30,7 +30,7 @@ type laterVersion struct {
 
 // reconnectChanged reconnects a surviving node that was changed after the mesh's backup. The changed modules stay as they are, unless
 // they have lost data.
-func (r recoverer) reconnectChanged(ctx context.Context, tx pgx.Tx, node *recoveredNode, backedUp delivery.Pushed) error {
+func (r recoverer) reconnectChanged(ctx context.Context, tx pgx.Tx, node *recoveredNode, backedUp parts.Node) error {
 	running, err := r.fetchDeclaration(ctx, tx, backedUp.Node, node)
 	if err != nil {
 		return err
@@ -45,7 +45,7 @@ func (r recoverer) reconnectChanged(ctx context.Context, tx pgx.Tx, node *recove
 	if err != nil {
 		return err
 	}
-	changed := splice.ChangedModules(backedUp.State, last.State)
+	changed := parts.ChangedModules(backedUp.Set, last.Set)
 	incomplete := r.data.Incomplete.WithSharers(r.data.Mesh.Shares)
 	var kept, migrated []string
 	for _, module := range changed {
@@ -61,10 +61,10 @@ func (r recoverer) reconnectChanged(ctx context.Context, tx pgx.Tx, node *recove
 			migrated = append(migrated, module)
 		}
 	}
-	if _, err := r.send(ctx, tx, last, last.State, without(slices.Collect(maps.Keys(node.Versions)), kept)); err != nil {
+	if _, err := r.send(ctx, tx, last, last.Set, without(slices.Collect(maps.Keys(node.Versions)), kept)); err != nil {
 		return err
 	}
-	if err := delivery.KeepVersions(ctx, tx, last.State, append(migrated, kept...)); err != nil {
+	if err := delivery.KeepVersions(ctx, tx, last, append(migrated, kept...)); err != nil {
 		return err
 	}
 	if err := r.protectReplacedNodes(ctx, tx, changed); err != nil {
@@ -122,11 +122,11 @@ func (r recoverer) fetchDeclaration(ctx context.Context, tx pgx.Tx, name string,
 	return &running, nil
 }
 
-func (r recoverer) describeLaterVersion(last delivery.Pushed, module string) *laterVersion {
+func (r recoverer) describeLaterVersion(last parts.Node, module string) *laterVersion {
 	used := append(r.data.OwnedData(module), r.usedDatabases(module)...)
 	someDataSurvives := len(r.lostParts(r.data, used)) < len(used)
-	isOtherBuild := last.Modules[module] != r.Nodes[last.Node].Versions[module].Manifest
-	return &laterVersion{Node: last.Node, Manifest: last.Modules[module], MayHaveMigrated: isOtherBuild && someDataSurvives}
+	isOtherBuild := last.Manifest(module) != r.Nodes[last.Node].Versions[module].Manifest
+	return &laterVersion{Node: last.Node, Manifest: last.Manifest(module), MayHaveMigrated: isOtherBuild && someDataSurvives}
 }
 
 // protectReplacedNodes composes the modules again for the new machines that already have them. Their routes then require what those
@@ -143,7 +143,7 @@ func (r recoverer) protectReplacedNodes(ctx context.Context, tx pgx.Tx, modules 
 		sent := slices.DeleteFunc(slices.Clone(modules), func(module string) bool {
 			return !last.Has(module) || last.Version(module).Key() != r.Nodes[name].Versions[module].Key()
 		})
-		if _, err := r.send(ctx, tx, last, last.State, sent); err != nil {
+		if _, err := r.send(ctx, tx, last, last.Set, sent); err != nil {
 			return err
 		}
 	}
@@ -176,7 +176,7 @@ func (r recoverer) checkNotDowngraded(ctx context.Context, tx pgx.Tx, module str
 	if err != nil {
 		return err
 	}
-	if last.Modules[module] != r.Nodes[later.Node].Versions[module].Manifest {
+	if last.Manifest(module) != r.Nodes[later.Node].Versions[module].Manifest {
 		return nil
 	}
 	return failure(fmt.Sprintf("it stays stopped, because %s ran a later build on the data that has survived, and no backup has that build; "+

@@ -7,13 +7,14 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/model/nodehealth"
+	"github.com/mesh-control/mesh/reconcile/internal/protocol/dbcluster"
+	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 	"github.com/mesh-control/mesh/schema"
 )
 
@@ -33,25 +34,40 @@ type Survey struct {
 }
 
 // Take reads the mesh.
-func Take(ctx context.Context, q extension.Queryer) (s *Survey, err error) {
-	s = &Survey{Volumes: map[string][]api.Volume{}, Assigned: map[string][]string{}}
-	if s.Mesh, err = inventory.Mesh(ctx, q); err != nil {
+func Take(ctx context.Context, q extension.Queryer) (*Survey, error) {
+	mesh, err := inventory.Mesh(ctx, q)
+	if err != nil {
 		return nil, err
 	}
+	return take(ctx, q, mesh, "")
+}
+
+// TakeOf is like [Take], but knows only one module's data, and the databases that it shares.
+func TakeOf(ctx context.Context, q extension.Queryer, module string) (*Survey, error) {
+	mesh, err := inventory.MeshOfModules(ctx, q, module, dbcluster.Module)
+	if err != nil {
+		return nil, err
+	}
+	return take(ctx, q, mesh, module)
+}
+
+// take reads the data of one module, or of all for "".
+func take(ctx context.Context, q extension.Queryer, mesh compose.Mesh, module string) (*Survey, error) {
+	s := &Survey{Mesh: mesh, Volumes: map[string][]api.Volume{}, Assigned: map[string][]string{}}
 	for _, a := range s.Mesh.Assignments {
 		s.Assigned[a.Module] = append(s.Assigned[a.Module], a.Node)
 	}
-	volumes, err := inventory.Volumes(ctx, q, api.VolumeListIn{})
+	volumes, err := inventory.Volumes(ctx, q, api.VolumeListIn{Module: module})
 	if err != nil {
 		return nil, err
 	}
 	for _, v := range volumes {
 		s.Volumes[v.Module] = append(s.Volumes[v.Module], v)
 	}
-	if s.pending, err = inventory.PendingVolumes(ctx, q, ""); err != nil {
+	if s.pending, err = inventory.PendingVolumes(ctx, q, module); err != nil {
 		return nil, err
 	}
-	if s.Deployed, err = readDeployed(ctx, q, s.Mesh); err != nil {
+	if s.Deployed, err = readDeployed(ctx, q, mesh, withProviders(mesh, module)); err != nil {
 		return nil, err
 	}
 	if s.Incomplete, err = moduledata.ReadIncomplete(ctx, q); err != nil {
@@ -70,34 +86,46 @@ func Take(ctx context.Context, q extension.Queryer) (s *Survey, err error) {
 	return s, err
 }
 
-func readDeployed(ctx context.Context, q extension.Queryer, mesh compose.Mesh) (map[string]map[string]schema.Manifest, error) {
-	byNode, err := store.Value[map[string]map[string]string](ctx, q, "list the deployed modules", `
-SELECT coalesce(jsonb_object_agg(name, body->'modules'), '{}') FROM mesh.nodes,
-  LATERAL (SELECT body FROM mesh.declarations WHERE node = name ORDER BY epoch DESC, generation DESC LIMIT 1) d`)
+// withProviders returns a module and the providers of its own and shared databases. It returns nil for "".
+func withProviders(mesh compose.Mesh, module string) []string {
+	if module == "" {
+		return nil
+	}
+	modules := []string{module}
+	for _, owner := range slices.AppendSeq([]string{module}, maps.Values(mesh.Shares[module])) {
+		for _, database := range mesh.Databases[owner] {
+			modules = append(modules, database.Provider)
+		}
+	}
+	return modules
+}
+
+func readDeployed(
+	ctx context.Context, q extension.Queryer, mesh compose.Mesh, modules []string,
+) (map[string]map[string]schema.Manifest, error) {
+	sent, err := delivery.SentManifests(ctx, q, modules)
 	if err != nil {
 		return nil, err
 	}
-	digests := map[string]bool{}
-	for _, modules := range byNode {
-		for _, digest := range modules {
-			digests[digest] = true
-		}
+	digests := make([]string, len(sent))
+	for i, manifest := range sent {
+		digests[i] = manifest.Digest
 	}
-	documents, err := inventory.Documents(ctx, q, slices.Collect(maps.Keys(digests)))
+	documents, err := inventory.Documents(ctx, q, digests)
 	if err != nil {
 		return nil, err
 	}
 	deployed := map[string]map[string]schema.Manifest{}
-	for node, modules := range byNode {
-		for module, digest := range modules {
-			if deployed[module] == nil {
-				deployed[module] = map[string]schema.Manifest{}
-			}
-			document, known := documents[digest]
-			if !known { // a surviving node got it after the mesh's backup, and its files must still be backed up
-				document = mesh.Manifests[module].Document
-			}
-			deployed[module][node] = document
+	for _, manifest := range sent {
+		document, known := documents[manifest.Digest]
+		if !known { // a surviving node got it after the mesh's backup, and its files must still be backed up
+			document = mesh.Manifests[manifest.Module].Document
+		}
+		if deployed[manifest.Module] == nil {
+			deployed[manifest.Module] = map[string]schema.Manifest{}
+		}
+		for _, node := range manifest.Nodes {
+			deployed[manifest.Module][node] = document
 		}
 	}
 	return deployed, nil
