@@ -64,6 +64,7 @@ type inProcessCaller struct {
 	as        *Caller       // replaces the extension's identity; may be nil
 	key       string        // idempotency key; may be empty
 	parent    parent.Operation
+	steps     parent.Steps // may be nil
 }
 
 // For returns a copy of c whose calls are audited as made on behalf of operator.
@@ -84,6 +85,12 @@ func (c inProcessCaller) WithParent(operation parent.Operation) api.Caller {
 	return c
 }
 
+// WithSteps implements [parent.Transactor].
+func (c inProcessCaller) WithSteps(steps parent.Steps) api.Caller {
+	c.steps = steps
+	return c
+}
+
 // Post invokes the API method at path and returns its JSON response.
 func (c inProcessCaller) Post(ctx context.Context, path string, body []byte) ([]byte, error) {
 	if c.open != nil && c.open.Load() > 0 {
@@ -96,7 +103,8 @@ func (c inProcessCaller) Post(ctx context.Context, path string, body []byte) ([]
 	if c.as != nil {
 		caller = *c.as
 	}
-	out, err := c.host.invoke(ctx, caller, c.parent, strings.TrimPrefix(path, DefaultBasePath+"/"), c.key, body)
+	call := &apiCall{caller: caller, parent: c.parent, steps: c.steps, key: c.key, body: body}
+	out, err := c.host.invoke(ctx, strings.TrimPrefix(path, DefaultBasePath+"/"), call)
 	if err != nil {
 		return nil, err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -34,10 +33,10 @@ func (h *Host) Invoke(ctx context.Context, caller Caller, path string, body []by
 // InvokeOnce is like [Host.Invoke] with an idempotency key. For one day, repeating the call with the same key
 // returns the stored response without running the handler.
 func (h *Host) InvokeOnce(ctx context.Context, caller Caller, path, key string, body []byte) (any, error) {
-	return h.invoke(ctx, caller, parent.Operation{}, path, key, body)
+	return h.invoke(ctx, path, &apiCall{caller: caller, key: key, body: body})
 }
 
-func (h *Host) invoke(ctx context.Context, caller Caller, within parent.Operation, path, key string, body []byte) (any, error) {
+func (h *Host) invoke(ctx context.Context, path string, call *apiCall) (any, error) {
 	m, ok := h.methods[path]
 	if !ok {
 		return nil, &api.Error{
@@ -48,13 +47,15 @@ func (h *Host) invoke(ctx context.Context, caller Caller, within parent.Operatio
 		return nil, errNotReady
 	}
 	started := time.Now()
-	out, err := h.executeAPICall(ctx, &apiCall{host: h, method: m, caller: caller, parent: within, key: key, body: body})
+	call.host = h
+	call.method = m
+	out, err := h.executeAPICall(ctx, call)
 	code := "OK"
 	if err != nil {
-		apiErr := h.toAPIError(m, caller, err)
+		apiErr := h.toAPIError(m, call.caller, err)
 		code, err = apiErr.Code, apiErr
 	} else {
-		out = hideOutput(ctx, &MethodContext{Context: h.contexts[m.owner], Caller: caller}, out)
+		out = hideOutput(ctx, &MethodContext{Context: h.contexts[m.owner], Caller: call.caller}, out)
 	}
 	h.metrics.observeCall(path, code, time.Since(started))
 	return out, err
@@ -78,7 +79,8 @@ type apiCall struct {
 	method    *route
 	caller    Caller
 	parent    parent.Operation
-	key       string // idempotency key; may be empty
+	steps     parent.Steps // may be nil
+	key       string       // idempotency key; may be empty
 	body      []byte
 	in        any
 	resources []Resource
@@ -107,6 +109,12 @@ func (h *Host) executeAPICall(ctx context.Context, c *apiCall) (out any, err err
 			c.auditBegun = true
 		}
 		callContext.Transact = callContext.forbidAPICallsInTransactions(callContext.Transact)
+		if c.method.prepare != nil {
+			return c.runInTwoSteps(ctx, m)
+		}
+		if c.steps != nil {
+			return nil, errors.New("the method has no single transaction to add steps to")
+		}
 		return c.method.callHandler(ctx, m, c.in)
 	}
 	transact := h.transact
@@ -120,9 +128,21 @@ func (h *Host) executeAPICall(ctx context.Context, c *apiCall) (out any, err err
 		out = nil
 		return transact(ctx, func(tx pgx.Tx) (err error) {
 			m.Tx = tx
-			out, err = c.runHandlerInTx(ctx, m)
+			out, err = c.withinSteps(tx, func() (any, error) { return c.runHandlerInTx(ctx, m) })
 			return err
 		})
+	})
+	return out, err
+}
+
+// withinSteps runs a handler between the steps that the caller has added to its transaction.
+func (c *apiCall) withinSteps(tx pgx.Tx, handler func() (any, error)) (out any, _ error) {
+	if c.steps == nil {
+		return handler()
+	}
+	err := c.steps(tx, func() (_ any, err error) {
+		out, err = handler()
+		return out, err
 	})
 	return out, err
 }
@@ -235,11 +255,7 @@ func asInvalidInputError(err error) error {
 
 // callHandler runs the handler and converts a panic into an error with a stack trace.
 func (m *route) callHandler(ctx context.Context, c *MethodContext, in any) (out any, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			out, err = nil, fmt.Errorf("panic: %v\n%s", p, debug.Stack())
-		}
-	}()
+	defer recoverAsError(&err)
 	return m.call(ctx, c, in)
 }
 

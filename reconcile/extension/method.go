@@ -22,6 +22,8 @@ type Method struct {
 	in, out reflect.Type
 	decode  func(body []byte) (any, error)
 	call    func(ctx context.Context, c *MethodContext, in any) (any, error)
+	// prepare replaces call in a method of [HandleInTwoSteps].
+	prepare func(ctx context.Context, c *MethodContext, in any) (func(pgx.Tx) (any, error), error)
 }
 
 // Options configures a [Method].

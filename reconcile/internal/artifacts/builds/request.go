@@ -57,11 +57,6 @@ func (b *Builds) requestBuilds(ctx context.Context, c *extension.Context, tx pgx
 	if err := LockRequestsShared(ctx, tx); err != nil {
 		return api.BuildRequestOut{}, err
 	}
-	if deploy != nil {
-		if err := deploy.Check(tx); err != nil {
-			return api.BuildRequestOut{}, err
-		}
-	}
 	facts, err := b.loadModules(ctx, tx)
 	if err != nil {
 		return api.BuildRequestOut{}, err

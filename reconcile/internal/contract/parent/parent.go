@@ -1,15 +1,11 @@
 // Package parent defines what a stored operation, such as a deploy, adds to the API calls that are its steps.
 //
-// An operation calls the methods of the ordinary commands, so that each step is authorised and audited. It limits those calls, and
-// runs its own checks and writes in their transactions. The caller states that with [Operation.Client], and the method reads it from
-// extension.Context.Parent. It is never encoded, so a remote client cannot set it. The calls that the method makes do not inherit it.
+// An operation calls the methods of the ordinary commands, so that each step is authorised and audited. It limits a call with
+// [Operation.Client], and the method reads that from extension.Context.Parent. It is never encoded, so a remote client cannot set it.
+// The calls that the method makes do not inherit it. With [Transact], the operation's own checks and writes share a call's transaction.
 package parent
 
-import (
-	"github.com/jackc/pgx/v5"
-
-	"github.com/mesh-control/mesh/reconcile/api"
-)
+import "github.com/mesh-control/mesh/reconcile/api"
 
 // Operation is the parent of a call. It is zero for a call that is no step of an operation.
 type Operation struct {
@@ -39,8 +35,6 @@ type Carrier interface {
 
 // Build marks a build request as that of a deploy, which may make any commit current.
 type Build struct {
-	// Check runs in the request's transaction, and must fail if the deploy has ended.
-	Check func(pgx.Tx) error
 	// WholeCommit lets the request name several modules with the commit. A base's earlier failure then holds back its users, as
 	// with --behind.
 	WholeCommit bool
@@ -48,12 +42,10 @@ type Build struct {
 	Promotion *api.Promotion
 }
 
-// Release holds an operation's share of a release. Its functions run with the assignments locked, and their errors refuse the release.
+// Release holds an operation's share of a release.
 type Release struct {
-	// BeforeDraft, if set, runs before the release is drafted. Its changes are part of the plan, and are committed only with the release.
-	BeforeDraft func(pgx.Tx) error
-	// OnStart, if set, runs in the transaction that stores the release.
-	OnStart func(tx pgx.Tx, id int64) error
+	// CarriesChange is set if the transaction has already changed the module, for example a variable of its config.
+	CarriesChange bool
 	// KeepsProtection is set for a change whose plan nobody reviews. Its routes keep their deployed passwords and conditions.
 	KeepsProtection bool
 }
@@ -74,8 +66,6 @@ type Selection struct {
 	Sections bool
 	// Unreviewed is set if nobody has seen the plan. The push then sends what is pending now, whatever the plans' hashes are.
 	Unreviewed bool
-	// OnPush runs in the transaction of a push, with the assignments locked. Its error refuses the push.
-	OnPush func(pgx.Tx, []api.NodePush) error
 }
 
 // Part selects the entries of a commit's mesh.json that one step of its deploy plans or applies.
@@ -83,13 +73,12 @@ type Part struct {
 	File *MeshFile
 	// Held has the modules whose entries stay as they are, except for their suspensions, stops and passwords.
 	Held map[string]bool
-	// Variables, if set, leaves only the config variables that it accepts. Do not prune such a part.
-	Variables func(module, name string) bool
+	// BuildVariables, if set, leaves only the variables that these modules' builds get: the listed and the public ones. Do not prune
+	// such a part.
+	BuildVariables map[string][]string
 	// BeforeBuilds makes a plan list the changes without trying them, because they may depend on the builds. It then also needs the
 	// values of the waiting entries.
 	BeforeBuilds bool
-	// AroundApply, if set, must call apply. It runs in the same transaction.
-	AroundApply func(tx pgx.Tx, apply func() error) error
 }
 
 // MeshFile is convertible to builds.MeshFile, which describes its fields and cannot be imported here.

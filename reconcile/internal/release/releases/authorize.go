@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/capacity"
@@ -83,30 +81,25 @@ func authorizeRelease(ctx context.Context, c *extension.MethodContext, action st
 	return scopes[action], err
 }
 
-// authorizeNodes checks that the release cannot give the caller root on a node outside its scope. It checks a dry run
-// and returns that plan's hash, which is empty if the caller may push to every node.
-func (s *service) authorizeNodes(ctx context.Context, c *extension.MethodContext, in api.ReleaseIn) (hash string, err error) {
+// authorizeNodes checks that the release cannot give the caller root on a node outside its scope.
+func (p *planned) authorizeNodes(ctx context.Context, c *extension.MethodContext) error {
 	if !c.Scope.Limited {
-		return "", nil
+		return nil
 	}
-	err = s.withDryRun(ctx, c, in, func(tx pgx.Tx, d drafted) error {
-		hash = d.hash()
-		for _, node := range slices.DeleteFunc(d.changedNodes(), c.Scope.Node) {
-			reason, err := d.whyNodeIsNeeded(ctx, tx, c.Scope, node)
-			if err != nil {
-				return err
-			}
-			if reason != "" {
-				return &api.Error{
-					Code:    api.CodeForbidden,
-					Message: fmt.Sprintf("%s lacks permission %s on node/%s: %s", c.Caller.Name, api.ReleaseStart.Action, node, reason),
-					Remedy:  "ask an administrator to release it, or for a role on the module's nodes",
-				}
+	for _, node := range slices.DeleteFunc(p.changedNodes(), c.Scope.Node) {
+		reason, err := p.whyNodeIsNeeded(ctx, c.Tx, c.Scope, node)
+		if err != nil {
+			return err
+		}
+		if reason != "" {
+			return &api.Error{
+				Code:    api.CodeForbidden,
+				Message: fmt.Sprintf("%s lacks permission %s on node/%s: %s", c.Caller.Name, api.ReleaseStart.Action, node, reason),
+				Remedy:  "ask an administrator to release it, or for a role on the module's nodes",
 			}
 		}
-		return nil
-	})
-	return hash, err
+	}
+	return nil
 }
 
 // changedNodes returns the module's nodes before and after the release, and those that get a new dependency.

@@ -32,11 +32,6 @@ func (s *service) pushPlans(ctx context.Context, c *extension.MethodContext, in 
 	if out.Nodes, _, err = s.startPush(ctx, c, in, waves, &pushProgress{Whole: in.Whole, SoakSeconds: in.SoakSeconds}); err != nil {
 		return out, err
 	}
-	if selected := c.Parent.Selection; selected != nil {
-		if err := selected.OnPush(c.Tx, out.Nodes); err != nil {
-			return out, err
-		}
-	}
 	return out, publishHeldBack(ctx, c, out.Nodes)
 }
 

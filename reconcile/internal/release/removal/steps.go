@@ -47,8 +47,18 @@ func (s Steps) Undeploy(ctx context.Context, reason string) error {
 	if !needed {
 		return err
 	}
-	client := parent.Operation{Release: parent.Release{OnStart: s.OnStart}}.Client(s.API)
-	release, err := api.ReleaseStart.Do(ctx, client, api.ReleaseIn{Module: s.Module, Kind: api.ReleaseScale, Reason: reason, NoBackup: s.NoBackup})
+	in := api.ReleaseIn{Module: s.Module, Kind: api.ReleaseScale, Reason: reason, NoBackup: s.NoBackup}
+	client := parent.Operation{}.Client(s.API)
+	release, err := parent.Transact(ctx, client, api.ReleaseStart, in, func(tx pgx.Tx, start func() (api.Release, error)) error {
+		started, err := start()
+		if err != nil {
+			return err
+		}
+		if s.OnStart == nil {
+			return nil
+		}
+		return s.OnStart(tx, started.ID)
+	})
 	if err != nil {
 		return err
 	}

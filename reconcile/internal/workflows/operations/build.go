@@ -304,13 +304,16 @@ func (d *deploy) requestBuild(ctx context.Context, r *runner, module string) (ap
 	if module != r.Module {
 		return api.BuildRequest.Do(ctx, client, in)
 	}
-	own := parent.Operation{Build: &parent.Build{Check: r.requireUnfinished(ctx), Promotion: r.Promotion}}
-	return api.BuildRequest.Do(ctx, own.Client(client), in)
+	own := parent.Operation{Build: &parent.Build{Promotion: r.Promotion}}
+	return r.requestOwnBuilds(ctx, own.Client(client), in)
 }
 
-// requireUnfinished returns a check that fails another transaction if the operation has ended.
-func (r *runner) requireUnfinished(ctx context.Context) func(pgx.Tx) error {
-	return func(tx pgx.Tx) error {
+// requestOwnBuilds requests builds, unless the operation has ended meanwhile.
+func (r *runner) requestOwnBuilds(ctx context.Context, client api.Caller, in api.BuildRequestIn) (api.BuildRequestOut, error) {
+	return parent.Transact(ctx, client, api.BuildRequest, in, func(tx pgx.Tx, request func() (api.BuildRequestOut, error)) error {
+		if _, err := request(); err != nil {
+			return err
+		}
 		unfinished, err := query(ctx, tx, `id = $1 AND finished_at IS NULL FOR SHARE`, r.ID)
 		if err != nil {
 			return err
@@ -319,7 +322,7 @@ func (r *runner) requireUnfinished(ctx context.Context) func(pgx.Tx) error {
 			return errStale
 		}
 		return nil
-	}
+	})
 }
 
 // concludeBuilds keeps the next push from releasing the build of a deploy that was cancelled, whose plan nobody confirmed, or whose

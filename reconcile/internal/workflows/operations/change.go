@@ -133,72 +133,89 @@ type preparer interface {
 	Prepare(ctx context.Context, caller extension.Caller, path string, body []byte) (run, audit func(pgx.Tx) error, _ error)
 }
 
-// prepare authorises the change with the requester's present permissions.
-func (c *carriedChange) prepare(ctx context.Context, r *runner) (run, audit func(pgx.Tx) error, _ error) {
+// preparedChange is an authorised change. Its methods do nothing for nil.
+type preparedChange struct {
+	change     *carriedChange
+	module     string
+	run, audit func(pgx.Tx) error
+}
+
+// apply makes the change in tx. The caller must call forget unless that commits.
+func (p *preparedChange) apply(ctx context.Context, tx pgx.Tx) (err error) {
+	if p == nil {
+		return nil
+	}
+	if p.change.Applied, err = recordChange(ctx, tx, p.module, p.run); err != nil {
+		return err
+	}
+	return p.audit(tx)
+}
+
+// try makes the change in a transaction that will be rolled back.
+func (p *preparedChange) try(ctx context.Context, tx pgx.Tx) error {
+	if p == nil {
+		return nil
+	}
+	if err := inventory.LockAssignments(ctx, tx); err != nil {
+		return err
+	}
+	return p.run(tx)
+}
+
+func (p *preparedChange) forget() {
+	if p != nil {
+		p.change.Applied = nil
+	}
+}
+
+// prepare authorises the change with the requester's present permissions. It returns nil if c is nil, or has been applied.
+func (c *carriedChange) prepare(ctx context.Context, r *runner) (*preparedChange, error) {
+	if !c.isUnapplied() {
+		return nil, nil
+	}
 	stored, err := r.Secrets.Resolve(ctx, changeSecret(r.Module, c.id(r.operation)))
 	if api.HasCode(err, api.CodeNotFound) {
-		return nil, nil, noChangeError(r.Module, c.id(r.operation))
+		return nil, noChangeError(r.Module, c.id(r.operation))
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	var change api.DeployChange
 	if err := json.Unmarshal(stored, &change); err != nil {
-		return nil, nil, fmt.Errorf("decode the change of %s: %w", r.Module, err)
+		return nil, fmt.Errorf("decode the change of %s: %w", r.Module, err)
 	}
 	calls := callsOf(change)
 	if len(calls) != 1 {
-		return nil, nil, r.unknownFormError()
+		return nil, r.unknownFormError()
 	}
 	body, err := json.Marshal(calls[0].in)
 	if err != nil {
-		return nil, nil, fmt.Errorf("encode the change of %s: %w", r.Module, err)
+		return nil, fmt.Errorf("encode the change of %s: %w", r.Module, err)
 	}
 	caller, err := r.requester.Current(ctx, r.Store)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return r.API.(preparer).Prepare(ctx, caller, calls[0].path, body)
+	run, audit, err := r.API.(preparer).Prepare(ctx, caller, calls[0].path, body)
+	if err != nil {
+		return nil, err
+	}
+	return &preparedChange{change: c, module: r.Module, run: run, audit: audit}, nil
 }
 
 // preview plans a release as if the module had the change. c may be nil.
 func (c *carriedChange) preview(ctx context.Context, r *runner, in api.ReleaseIn) (api.ReleasePlan, error) {
-	var own parent.Release
-	if c.isUnapplied() {
-		run, _, err := c.prepare(ctx, r)
-		if err != nil {
-			return api.ReleasePlan{}, err
-		}
-		own.BeforeDraft = run
-	}
-	return api.ReleasePreview.Do(ctx, r.releaseClient(own), in)
-}
-
-// startRelease is like [runner.startRelease], and applies the change in the same transaction. c may be nil.
-func (c *carriedChange) startRelease(ctx context.Context, r *runner, in api.ReleaseIn, check func(pgx.Tx) error) error {
-	if !c.isUnapplied() {
-		return r.startRelease(ctx, in, parent.Release{OnStart: func(tx pgx.Tx, _ int64) error { return check(tx) }})
-	}
-	run, audit, err := c.prepare(ctx, r)
+	pending, err := c.prepare(ctx, r)
 	if err != nil {
-		return err
+		return api.ReleasePlan{}, err
 	}
-	err = r.startRelease(ctx, in, parent.Release{
-		BeforeDraft: func(tx pgx.Tx) (err error) {
-			c.Applied, err = recordChange(ctx, tx, r.Module, run)
+	return parent.Transact(ctx, r.releaseClient(c), api.ReleasePreview, in, func(tx pgx.Tx, plan func() (api.ReleasePlan, error)) error {
+		if err := pending.try(ctx, tx); err != nil {
 			return err
-		},
-		OnStart: func(tx pgx.Tx, _ int64) error {
-			if err := check(tx); err != nil {
-				return err
-			}
-			return audit(tx)
-		},
+		}
+		_, err := plan()
+		return err
 	})
-	if err != nil {
-		c.Applied = nil
-	}
-	return err
 }
 
 // apply stores the change without a release. then runs in the same transaction. c and then may be nil.
@@ -206,23 +223,21 @@ func (c *carriedChange) apply(ctx context.Context, r *runner, then func(pgx.Tx) 
 	if !c.isUnapplied() {
 		return nil
 	}
-	run, audit, err := c.prepare(ctx, r)
+	pending, err := c.prepare(ctx, r)
 	if err != nil {
 		return err
 	}
-	err = r.commit(ctx, func(tx pgx.Tx) (err error) {
-		if c.Applied, err = recordChange(ctx, tx, r.Module, run); err != nil {
+	err = r.commit(ctx, func(tx pgx.Tx) error {
+		if err := pending.apply(ctx, tx); err != nil {
 			return err
 		}
-		if then != nil {
-			if err := then(tx); err != nil {
-				return err
-			}
+		if then == nil {
+			return nil
 		}
-		return audit(tx)
+		return then(tx)
 	})
 	if err != nil {
-		c.Applied = nil
+		pending.forget()
 	}
 	return err
 }

@@ -284,5 +284,5 @@ func (d *deploy) startPlan(ctx context.Context, r *runner) error {
 	case !d.changesAnything(*r.Plan):
 		return d.Change.apply(ctx, r, nil)
 	}
-	return d.Change.startRelease(ctx, r, d.Release, func(tx pgx.Tx) error { return checkQueue(ctx, tx, r.operation) })
+	return r.startRelease(ctx, d.Release, d.Change)
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/internal/shortlist"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -196,9 +195,7 @@ func (a *commitApplier) applyBuildVariables(ctx context.Context, r commitRun, mo
 	if r.Contents.MeshFile == nil || a.Matches || len(listed) == 0 {
 		return nil
 	}
-	part := parent.Part{File: (*parent.MeshFile)(r.Contents.MeshFile), Variables: func(module, name string) bool {
-		return listed[module] != nil && (buildrules.IsPublicVariable(name) || slices.Contains(listed[module], name))
-	}}
+	part := parent.Part{File: (*parent.MeshFile)(r.Contents.MeshFile), BuildVariables: listed}
 	_, err := a.applyPart(ctx, r, part, false, func(tx pgx.Tx, _ []api.StateChange, apply func() error) error {
 		before, err := inventory.MeshOf(ctx, tx, "")
 		if err != nil {
@@ -227,7 +224,8 @@ func (a *commitApplier) applyPart(
 	ctx context.Context, r commitRun, part parent.Part, prune bool, record func(tx pgx.Tx, changes []api.StateChange, apply func() error) error,
 ) (api.StateOut, error) {
 	in := api.StateApplyIn{Behind: true, Prune: prune}
-	plan, err := api.StatePlan.Do(ctx, parent.Operation{Part: &part}.Client(r.asRequester()), in.StateIn)
+	client := parent.Operation{Part: &part}.Client(r.asRequester())
+	plan, err := api.StatePlan.Do(ctx, client, in.StateIn)
 	if err != nil {
 		return plan, err
 	}
@@ -246,16 +244,18 @@ func (a *commitApplier) applyPart(
 		return plan, err
 	}
 	return plan, r.saveWithin(ctx, func(save func(pgx.Tx, func() error) error) error {
-		part.AroundApply = func(tx pgx.Tx, apply func() error) error {
+		_, err := parent.Transact(ctx, client, api.StateApply, in, func(tx pgx.Tx, apply func() (api.StateOut, error)) error {
 			return save(tx, func() error {
 				r.Commit.Applied = append(r.Commit.Applied, changes...)
 				for _, note := range plan.Notes {
 					r.note("%s", note)
 				}
-				return record(tx, changes, apply)
+				return record(tx, changes, func() error {
+					_, err := apply()
+					return err
+				})
 			})
-		}
-		_, err := api.StateApply.Do(ctx, parent.Operation{Part: &part}.Client(r.asRequester()), in)
+		})
 		return err
 	})
 }

@@ -83,8 +83,8 @@ func (b *commitBuilds) request(ctx context.Context, r commitRun) error {
 }
 
 func (b *commitBuilds) requestModules(ctx context.Context, r commitRun, key string, in api.BuildRequestIn) error {
-	step := parent.Operation{Build: &parent.Build{Check: r.requireUnfinished(ctx), WholeCommit: true}}
-	requested, err := api.BuildRequest.Do(ctx, step.Client(r.once(key)), in)
+	step := parent.Operation{Build: &parent.Build{WholeCommit: true}}
+	requested, err := r.requestOwnBuilds(ctx, step.Client(r.once(key)), in)
 	if err != nil {
 		return err
 	}

@@ -241,15 +241,20 @@ func (p *commitPush) noteHolds(ctx context.Context, r commitRun, plan api.PlanOu
 
 func (p *commitPush) push(ctx context.Context, r commitRun, selection *parent.Selection, plans map[string]string) error {
 	in := api.PushIn{Plans: plans, Retry: r.Request.Retry, NoBackup: r.Request.NoBackup, SoakSeconds: r.Request.SoakSeconds}
+	client := parent.Operation{Selection: selection}.Client(r.asRequester())
 	return r.saveWithin(ctx, func(save func(pgx.Tx, func() error) error) error {
-		selection.OnPush = func(tx pgx.Tx, results []api.NodePush) error {
+		_, err := parent.Transact(ctx, client, api.DeliveryPush, in, func(tx pgx.Tx, push func() (api.PushOut, error)) error {
+			pushed, err := push()
+			if err != nil {
+				return err
+			}
 			if err := checkBuildsAreCurrent(ctx, tx, r, selection); err != nil {
 				return err
 			}
 			return save(tx, func() error {
 				r.Applying = true
 				r.Order.HasTurn = false
-				for _, result := range results {
+				for _, result := range pushed.Nodes {
 					if result.Release != 0 {
 						r.Releases = []int64{result.Release}
 					}
@@ -259,8 +264,7 @@ func (p *commitPush) push(ctx context.Context, r commitRun, selection *parent.Se
 				}
 				return nil
 			})
-		}
-		_, err := api.DeliveryPush.Do(ctx, parent.Operation{Selection: selection}.Client(r.asRequester()), in)
+		})
 		return err
 	})
 }

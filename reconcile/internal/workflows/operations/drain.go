@@ -12,7 +12,6 @@ import (
 
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
-	"github.com/mesh-control/mesh/reconcile/internal/contract/parent"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/protection"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
@@ -132,7 +131,7 @@ func (t *drainTask) moveReplicas(ctx context.Context, r *runner) error {
 		if nodes := r.Drain.Evacuation(on.Module, list.Reservations); nodes != nil {
 			t.Moved = append(t.Moved, on.Module)
 			in := api.ReleaseIn{Module: on.Module, Kind: api.ReleaseScale, Nodes: nodes, Retry: true, Reason: "drain " + r.Node}
-			return cmp.Or(r.startRelease(ctx, in, parent.Release{}), errWaiting)
+			return cmp.Or(r.startRelease(ctx, in, nil), errWaiting)
 		}
 	}
 	return r.enter(ctx, api.DrainPush)

@@ -15,28 +15,41 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/contract/parent"
 )
 
-// releaseClient returns the client with which the requester plans or starts a release of the operation.
-func (r *runner) releaseClient(own parent.Release) api.Caller {
+// releaseClient returns the client with which the requester plans or starts a release of the operation. change may be nil.
+func (r *runner) releaseClient(change *carriedChange) api.Caller {
+	own := parent.Release{CarriesChange: change.isUnapplied()}
 	own.KeepsProtection = r.Promotion != nil // its question comes before the plan, which would warn
 	return parent.Operation{Release: own}.Client(r.asRequester())
 }
 
-// startRelease starts a release as the requester. The same transaction runs the functions of own, appends the release to the
-// operation's, and stores the task.
-func (r *runner) startRelease(ctx context.Context, in api.ReleaseIn, own parent.Release) error {
+// startRelease starts a release as the requester. The same transaction applies the change, checks a deploy's turn, and stores the
+// operation with the release. change may be nil.
+func (r *runner) startRelease(ctx context.Context, in api.ReleaseIn, change *carriedChange) error {
+	pending, err := change.prepare(ctx, r)
+	if err != nil {
+		return err
+	}
 	var started operation
-	onStart := own.OnStart
-	own.OnStart = func(tx pgx.Tx, id int64) error {
-		if onStart != nil {
-			if err := onStart(tx, id); err != nil {
+	_, err = parent.Transact(ctx, r.releaseClient(change), api.ReleaseStart, in, func(tx pgx.Tx, start func() (api.Release, error)) error {
+		if err := pending.apply(ctx, tx); err != nil {
+			return err
+		}
+		release, err := start()
+		if err != nil {
+			return err
+		}
+		if r.Kind != api.KindDrain {
+			if err := checkQueue(ctx, tx, r.operation); err != nil {
 				return err
 			}
 		}
 		started = *r.operation // the transaction may be retried
-		started.Releases, started.Applying = append(slices.Clone(r.Releases), id), true
+		started.Releases = append(slices.Clone(r.Releases), release.ID)
+		started.Applying = true
 		return r.service.save(ctx, tx, &started)
-	}
-	if _, err := api.ReleaseStart.Do(ctx, r.releaseClient(own), in); err != nil {
+	})
+	if err != nil {
+		pending.forget()
 		return err
 	}
 	*r.operation = started

@@ -24,11 +24,18 @@ type requesterAPI struct {
 	requester      requesters.Requester
 	idempotencyKey string
 	parent         parent.Operation
+	steps          parent.Steps
 }
 
 // WithParent implements [parent.Carrier].
 func (c requesterAPI) WithParent(operation parent.Operation) api.Caller {
 	c.parent = operation
+	return c
+}
+
+// WithSteps implements [parent.Transactor].
+func (c requesterAPI) WithSteps(steps parent.Steps) api.Caller {
+	c.steps = steps
 	return c
 }
 
@@ -38,7 +45,7 @@ func (c requesterAPI) Post(ctx context.Context, path string, body []byte) ([]byt
 		return nil, err
 	}
 	client := c.run.API.(delegator).As(caller, c.idempotencyKey)
-	return c.parent.Client(client).Post(ctx, path, body)
+	return c.parent.Client(client).(parent.Transactor).WithSteps(c.steps).Post(ctx, path, body)
 }
 
 // asRequester returns the client for an operation's steps. In contrast, r.API has all permissions.

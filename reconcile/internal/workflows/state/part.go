@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/project/buildrules"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/artifacts/builds"
@@ -25,11 +26,16 @@ func (p filePart) load() (*document, error) {
 		return nil, err
 	}
 	d.part = p
-	if p.Variables == nil {
+	if p.BuildVariables == nil {
 		return d, nil
 	}
-	selected := reject(d.variables, func(v variable) bool { return v.Config.Previews || !p.Variables(v.Config.Module, v.Name) })
+	selected := reject(d.variables, func(v variable) bool { return !p.isBuildVariable(v) })
 	return &document{Schema: d.Schema, variables: selected, files: d.files, commit: d.commit, origin: d.origin, part: p}, nil
+}
+
+func (p filePart) isBuildVariable(v variable) bool {
+	listed := p.BuildVariables[v.Config.Module]
+	return listed != nil && !v.Config.Previews && (buildrules.IsPublicVariable(v.Name) || slices.Contains(listed, v.Name))
 }
 
 func (p filePart) holds(kind, module string) bool { return p.Held[module] && kind != "password" }

@@ -73,19 +73,11 @@ func handleStateApplyRequest(ctx context.Context, c *extension.MethodContext, in
 	if err != nil {
 		return api.StateOut{}, err
 	}
-	var out api.StateOut
-	apply := func() (err error) {
-		if out, err = applyMeshJSON(ctx, c, desired, in, false); err != nil {
-			return err
-		}
-		return MissingError(out)
+	out, err := applyMeshJSON(ctx, c, desired, in, false)
+	if err != nil {
+		return out, err
 	}
-	if around := desired.part.AroundApply; around != nil {
-		err = around(c.Tx, apply)
-	} else {
-		err = apply()
-	}
-	return out, err
+	return out, MissingError(out)
 }
 
 var errPlanChanged = &api.Error{
