@@ -81,6 +81,8 @@ func (s *service) apiMethods(ext *extension.Context) []extension.Method {
 	byID := extension.Options{LongPoll: true, Own: true} // the handler checks the permission on the operation's subject
 	return []extension.Method{
 		s.deployMethod(), s.deployAllMethod(), s.launchMethod(), s.removeTenantMethod(),
+		extension.Handle(api.AssignmentPromotePreview, promotionOptions, previewNodePromotion),
+		extension.HandleInTwoSteps(api.AssignmentPromote, promotionOptions, prepareNodePromotion),
 		extension.Handle(api.OperationWatch, byID, s.watch),
 		extension.Handle(api.OperationConfirm, byID, s.confirm),
 		extension.Handle(api.OperationCancel, byID, s.cancel),
