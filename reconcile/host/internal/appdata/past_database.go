@@ -113,7 +113,7 @@ func (p *postgresScratch) close() {}
 
 func (p *postgresScratch) load(ctx context.Context, d databaseCopier) (none api.DatabaseLogin, _ error) {
 	download := d.startDownload(ctx, d.part)
-	defer download.close()
+	defer download.close() //nolint:errcheck // the load reports a failed read
 	d.prefetched = newPrefetchedDump(download)
 	if err := d.createRoles(ctx); err != nil {
 		return none, err
