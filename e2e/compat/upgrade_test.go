@@ -5,8 +5,10 @@ package compat
 import (
 	"bufio"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mesh-control/mesh/internal/lab/labtest"
 	"github.com/mesh-control/mesh/internal/test/testenv"
@@ -159,4 +161,8 @@ func (f *fleet) restore() {
 	f.run(f.m1, "mesh-genesis uninstall --dir $DIR --yes")
 	f.shareGoCaches()
 	f.t.Log(f.run(f.m1, "mesh-genesis restore --dir $DIR --file /srv/mesh.backup --key-file /srv/recovery.key --offline 2>&1"))
+	restored := time.Now()
+	f.await("every node has reconnected, which a push requires", func(now meshStatus) bool {
+		return !slices.ContainsFunc(now.Nodes, func(n api.Node) bool { return n.LastReport.Before(restored) })
+	})
 }
