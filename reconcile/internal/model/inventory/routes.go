@@ -79,7 +79,7 @@ func RecordRoutesOfPartners(ctx context.Context, tx pgx.Tx, pushed schema.Declar
 WITH idle AS (`+routedModulesSQL+` AND module = ANY($2)),
 retained AS (UPDATE mesh.routes SET stopped = true WHERE node = $1 AND removed_in IS NULL AND NOT stopped AND module IN (SELECT module FROM idle))
 INSERT INTO mesh.routes (node, module, host, path, route, stopped) SELECT $1, module, host, path, route, true FROM (
-  SELECT module, host, path, route FROM mesh.routes WHERE node <> $1 AND stopped
+  SELECT module, host, path, route FROM mesh.routes WHERE module = ANY($2) AND node <> $1 AND stopped
   UNION ALL SELECT module, host, path, route FROM mesh.retained_routes) elsewhere
 WHERE module IN (SELECT module FROM idle) ON CONFLICT DO NOTHING`, pushed.Node, idle)
 }

@@ -50,9 +50,13 @@ type SentManifest struct {
 	Nodes          []string
 }
 
-// SentManifests returns those of some modules, or of all for nil.
+// SentManifests returns those of some modules, or of all for nil. One declaration is faster to read than each of its parts.
 func SentManifests(ctx context.Context, q extension.Queryer, modules []string) ([]SentManifest, error) {
 	return store.Rows(ctx, q, pgx.RowToStructByPos[SentManifest], "list the deployed modules", `
-SELECT name, manifest, array_agg(node) FROM mesh.node_parts p, LATERAL `+sentManifestSQL+` sent (manifest)
-WHERE kind = 'module' AND ($1::text[] IS NULL OR name = ANY($1)) AND manifest IS NOT NULL GROUP BY name, manifest`, modules)
+SELECT module, manifest, array_agg(n.name) FROM mesh.nodes n,
+  LATERAL (SELECT body->'modules' AS modules FROM mesh.declarations WHERE node = n.name ORDER BY epoch DESC, generation DESC LIMIT 1) d,
+  jsonb_each_text(nullif(modules, 'null')) sent (module, manifest)
+WHERE ($1::text[] IS NULL OR n.name IN (SELECT node FROM mesh.node_parts p WHERE kind = 'module' AND p.name = ANY($1)))
+  AND ($1 IS NULL OR module = ANY($1))
+GROUP BY module, manifest`, modules)
 }
