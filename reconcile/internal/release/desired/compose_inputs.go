@@ -10,24 +10,34 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// composeInputs is what the composition of several nodes reads without locks.
-type composeInputs struct {
+// meshInputs is the state that both compositions and drafts read.
+type meshInputs struct {
 	inventory.Snapshot
-	labels      map[string]map[string]string // has an entry for each of the nodes that exists
 	foundations map[string][]schema.Resource
 	generations map[string]datageneration.Record
-	rollsBack   bool // routes keep their deployed protection, and neither a provider without TLS nor an outdated host holds anything back
-	contest     routeContest
 }
 
-func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string) (in composeInputs, err error) {
+func readMeshInputs(ctx context.Context, q inventory.Queryer, nodes []string) (in meshInputs, err error) {
 	if in.Snapshot, err = inventory.ReadSnapshot(ctx, q, nodes); err != nil {
 		return in, err
 	}
 	if in.foundations, err = inventory.Foundations(ctx, q); err != nil {
 		return in, err
 	}
-	if in.generations, err = moduledata.Records(ctx, q); err != nil {
+	in.generations, err = moduledata.Records(ctx, q)
+	return in, err
+}
+
+// composeInputs is what the composition of several nodes reads without locks.
+type composeInputs struct {
+	meshInputs
+	labels    map[string]map[string]string // has an entry for each of the nodes that exists
+	rollsBack bool                         // routes keep their protection, and no provider without TLS or outdated host holds anything back
+	contest   routeContest
+}
+
+func readComposeInputs(ctx context.Context, q inventory.Queryer, nodes []string) (in composeInputs, err error) {
+	if in.meshInputs, err = readMeshInputs(ctx, q, nodes); err != nil {
 		return in, err
 	}
 	if in.contest, err = readRouteContest(ctx, q); err != nil {

@@ -7,15 +7,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/protocol/datageneration"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
-	"github.com/mesh-control/mesh/reconcile/internal/model/moduledata"
 	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // Request specifies a draft.
@@ -86,10 +83,8 @@ func (c Composer) Draft(ctx context.Context, ext *extension.Context, tx pgx.Tx, 
 
 // draftInputs is what the drafts of several nodes share. Reading it costs more than composing one.
 type draftInputs struct {
-	inventory.Snapshot
-	foundations map[string][]schema.Resource
-	generations map[string]datageneration.Record
-	moved       delivery.MovedReplicas
+	meshInputs
+	moved delivery.MovedReplicas
 }
 
 func readDraftInputs(ctx context.Context, tx pgx.Tx, requests []Request) (in draftInputs, err error) {
@@ -97,13 +92,7 @@ func readDraftInputs(ctx context.Context, tx pgx.Tx, requests []Request) (in dra
 	for i, request := range requests {
 		nodes[i] = request.Node
 	}
-	if in.Snapshot, err = inventory.ReadSnapshot(ctx, tx, nodes); err != nil {
-		return in, err
-	}
-	if in.foundations, err = inventory.Foundations(ctx, tx); err != nil {
-		return in, err
-	}
-	if in.generations, err = moduledata.Records(ctx, tx); err != nil {
+	if in.meshInputs, err = readMeshInputs(ctx, tx, nodes); err != nil {
 		return in, err
 	}
 	in.moved, err = delivery.ReadMovedReplicas(ctx, tx)
