@@ -11,7 +11,7 @@ import (
 	"github.com/mesh-control/mesh/schema"
 )
 
-// Node is what a node should have, what it was last sent, and how it has responded. The zero value is a node that has left the mesh.
+// Node has a node's wanted parts, those of its last declaration, and its report. The zero value is a node that has left the mesh.
 type Node struct {
 	Set // in the last declaration; empty if there is none
 

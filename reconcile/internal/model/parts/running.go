@@ -21,7 +21,7 @@ type Replica struct {
 	Unapplied bool
 }
 
-// Running says what a node runs of a module. The result can differ from what it was sent, because a host updates each module by
+// Running returns a module's replica on the node. It can differ from the last declaration, because a host updates each module by
 // itself, and rolls back one that fails.
 func (n Node) Running(module string) Replica {
 	generation := cmp.Or(n.ChangedIn[module], n.Generation)

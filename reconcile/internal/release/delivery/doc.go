@@ -1,4 +1,4 @@
-// Package delivery stores what each node should have and what it was sent, sends declarations, and says how far the nodes have got.
+// Package delivery stores each node's wanted and sent parts, sends declarations, and reports the nodes' progress.
 //
 // mesh.node_parts has a row for each part of each node; see package parts. Composition writes a row's wanted part through
 // [StoreWanted], and [Delivery.Send] its sent one. [ReadPushed] returns them with the node's report. Package releases decides what is

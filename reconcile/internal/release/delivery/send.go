@@ -51,12 +51,12 @@ type Update struct {
 	Whole bool
 }
 
-// UpdateTo returns the update that takes a node from what it was last sent to next.
+// UpdateTo returns the update that takes a node from its last declaration to next.
 func UpdateTo(last parts.Node, next parts.Set) Update {
 	return Update{Node: last.Node, Changes: parts.Diff(last.Set, next), Order: next}
 }
 
-// Send is the only way to a node. It locks the nodes, applies the updates to what they were last sent, and then joins, signs and
+// Send is the only sender of declarations. It locks the nodes, applies the updates to their sent parts, and then joins, signs and
 // stores their declarations, which a reconciler publishes. It returns the nodes. One keeps its generation if nothing has changed.
 func (d *Delivery) Send(
 	ctx context.Context, c *extension.Context, tx pgx.Tx, origin Origin, updates ...Update,
@@ -201,7 +201,7 @@ func (o outgoing) nextTrials(next parts.Set) map[string]schema.Trial {
 	return trials
 }
 
-// record makes each signed declaration its node's latest push. Most writes are queued, so many nodes need few round trips.
+// record stores each signed declaration as its node's latest push. Most writes are queued, so many nodes need few round trips.
 func record(ctx context.Context, tx pgx.Tx, origin Origin, all ...outgoing) error {
 	var before, after []parts.Node
 	for _, o := range all {

@@ -44,7 +44,7 @@ func setOf(t *testing.T, node, list string) parts.Set {
 	return s
 }
 
-// nodeLists has the lists for [setOf] by node: what it was sent and has applied, an arrow, and what it should have.
+// nodeLists has the lists for [setOf] by node: its applied modules, an arrow, and its wanted ones.
 type nodeLists map[string]string
 
 func (lists nodeLists) mesh(t *testing.T) plan.Mesh {

@@ -80,7 +80,7 @@ type Result struct {
 	Warnings []string
 }
 
-// planner lists the steps that take the nodes from what they were sent to a release's targets.
+// planner lists the steps that take the nodes from their last declarations to a release's targets.
 type planner struct {
 	Request
 	Facts

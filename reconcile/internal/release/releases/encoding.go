@@ -53,7 +53,7 @@ func (p *progress) setDrafted(d draftedProgress) {
 	p.Pushing = d.Pushing
 }
 
-// forOlderController stands in for the fields in [storedProgress.Current]. Requested fails a release that is still queued.
+// forOlderController replaces the fields in [storedProgress.Current]. Requested fails a release that is still queued.
 var forOlderController = draftedProgress{
 	Targets: map[string]plan.Target{}, Requested: "parts", Failure: "the controller was replaced by an older one; push again",
 }
