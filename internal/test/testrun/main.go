@@ -188,15 +188,26 @@ func runInvocation(ctx context.Context, o options, s invocation, r *report, log 
 		return fmt.Errorf("serve the shared brokers: %w", err)
 	}
 	defer stopBrokers()
-	skipFile, err := writeSkipFile(s.skipIn)
+	skipFile, err := writeJSONFile(s.skipIn)
 	if err != nil {
 		return fmt.Errorf("list the tests to leave out: %w", err)
 	}
 	defer os.Remove(skipFile)
+	hidden, err := hideExternalTests(cmp.Or(o.dir, "."), s.internalOnly)
+	if err != nil {
+		return fmt.Errorf("list the external tests to leave out: %w", err)
+	}
+	r.left += hidden.countTests()
+	overlayFile, err := writeJSONFile(hidden)
+	if err != nil {
+		return fmt.Errorf("write the overlay: %w", err)
+	}
+	defer os.Remove(overlayFile)
 	wrapper := fmt.Sprintf(`-exec="%s" %s "%s"`, self, measureArgument, skipFile)
 	// Skip vet, which make lint runs. Disable result caching, because go test does not track the sources of
 	// the programs that tests build. The caller's flags come last and override these.
-	args := slices.Concat([]string{"test", "-json", "-vet=off", "-count=1", "-timeout=60m", wrapper}, s.flags, s.packages, o.goFlags)
+	defaults := []string{"test", "-json", "-vet=off", "-count=1", "-timeout=60m", "-overlay=" + overlayFile, wrapper}
+	args := slices.Concat(defaults, s.flags, s.packages, o.goFlags)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = o.dir
 	cmd.Env = slices.Concat(os.Environ(), s.env, []string{testenv.BrokersVariable + "=" + brokers})

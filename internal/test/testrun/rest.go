@@ -92,17 +92,8 @@ func (id testID) pattern() string {
 	return "^" + strings.ReplaceAll(regexp.QuoteMeta(id.test), "/", "$/^") + "$"
 }
 
-// writeSkipFile stores [selection.skipIn] for the wrapper of each test binary, because go test has one -skip for all packages.
-func writeSkipFile(skipIn map[string]string) (name string, err error) {
-	file, err := os.CreateTemp("", "testrun-skip-")
-	if err != nil {
-		return "", err
-	}
-	defer file.Close()
-	return file.Name(), json.NewEncoder(file).Encode(skipIn)
-}
-
-// readSkipFlag returns the flag that a file of [writeSkipFile] has for the package in the working directory, if any.
+// readSkipFlag returns the flag for the package in the working directory, if any, from a file with [selection.skipIn]. The wrapper
+// of each test binary reads that file, because go test has one -skip for all packages.
 func readSkipFlag(name string) ([]string, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {

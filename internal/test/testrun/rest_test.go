@@ -34,13 +34,18 @@ func TestNested(t *testing.T) {
 	t.Run("d/f", server)
 	t.Run("g", func(t *testing.T) { t.Run("h", unit); t.Run("hh", server) })
 }`),
+		"reconcile/internal/model/secrets/a_test.go": file("func TestInternal(t *testing.T) { unit(t) }"),
+		"reconcile/internal/model/secrets/b_test.go": {Data: []byte(`package a_test
+import "testing"
+func TestExternal(t *testing.T) { println("ran", t.Name()) }
+func TestLongExternal(t *testing.T) { println("ran", t.Name()) }`)},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range []struct{ tier, want, output string }{
-		{quickTier, "TestMainLoop TestNested/a_(b|c TestNested/d/e TestNested/g/h TestSame TestSameName", "left to make test-all: 4\n"},
-		{restTier, "TestNested/d/f TestNested/g/hh TestOnEachEngine/docker TestSameName", "[1/1] ok"},
+		{quickTier, "TestInternal TestMainLoop TestNested/a_(b|c TestNested/d/e TestNested/g/h TestSame TestSameName", "make test-all: 5\n"},
+		{restTier, "TestExternal TestNested/d/f TestNested/g/hh TestOnEachEngine/docker TestSameName", "[2/2] ok"},
 		{restTier, "", "Every test has passed already"},
 	} {
 		var out strings.Builder

@@ -16,6 +16,8 @@ type selection struct {
 	skipIn    map[string]string // replaces skip for the package in an absolute directory
 	flags     []string
 	env       []string // added to the environment of the tests
+
+	internalOnly []string // directories whose external tests are not compiled
 }
 
 // invocation is one go test command.
@@ -25,6 +27,8 @@ type invocation struct {
 	env      []string
 	packages []string
 	skipIn   map[string]string
+
+	internalOnly []string
 }
 
 // invocation returns the command that runs the selected tests of the given packages.
@@ -38,8 +42,13 @@ func (s selection) invocation(name string, packages []string) invocation {
 	}
 	command := invocation{name: name, flags: append(flags, s.flags...), env: s.env, skipIn: s.skipIn}
 	for _, importPath := range slices.SortedStableFunc(slices.Values(packages), comparePackagesSlowestFirst) {
-		if s.packages(relativePackagePath(importPath)) {
-			command.packages = append(command.packages, importPath)
+		dir := relativePackagePath(importPath)
+		if !s.packages(dir) {
+			continue
+		}
+		command.packages = append(command.packages, importPath)
+		if slices.Contains(s.internalOnly, dir) {
+			command.internalOnly = append(command.internalOnly, dir)
 		}
 	}
 	return command

@@ -49,6 +49,7 @@ func findTier(tier string, groups []string) ([]stage, error) {
 		short := standardTests(isAnyPackage)
 		short.skip += "|" + mainLoopTests
 		short.flags = []string{"-short"}
+		short.internalOnly = testedThroughController
 		mainLoop := selection{packages: in("./cmd/mesh"), run: mainLoopTests}
 		return []stage{{name: "main loop", tests: mainLoop}, {name: "unit", tests: short}}, nil
 	case "standard":
