@@ -134,4 +134,7 @@ func (m DrainedModule) Describe() (action string, notes []string) {
 type NodeUncordonOut struct {
 	Back  []string `json:"back"`            // modules that a drain had removed and that are assigned to the node again
 	Notes []string `json:"notes,omitempty"` // side effects
+	// Placed lists the modules with a replica that was waiting for a node, and is now assigned to this one. A release of the kind
+	// scale starts it with the deployed version.
+	Placed []string `json:"placed,omitempty"`
 }

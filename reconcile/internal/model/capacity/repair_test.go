@@ -84,6 +84,21 @@ func TestReplicasMoveOffUnreachableAndDrainedNodes(t *testing.T) {
 
 // If all nodes go silent, the likely cause is an outage of the broker or the database, so no module should be
 // moved.
+func TestUncordonPlacesTheReplicasThatWereWaiting(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t, nil)
+	m.addNode("n1", 0, nil)
+	m.addNode("n2", 0, nil)
+	m.recordBuild("web", nil)
+	mustCall(m, api.PlacementPut, api.PlaceIn{Module: "web", Replicas: new(2)})
+	mustCall(m, api.NodeDrain, api.NodeDrainIn{Node: "n2", Modules: []string{"web"}})
+	m.Settle()
+	expectEqual(t, "placed modules", mustCall(m, api.NodeUncordon, api.NodeRef{Node: "n2"}).Placed, []string{"web"})
+	expectEqual(t, "nodes right after the uncordon", m.assignedNodes("web"), []string{"n1", "n2"})
+	mustCall(m, api.NodeCordon, api.NodeCordonIn{Node: "n2"})
+	expectEqual(t, "placed modules while none waits", len(mustCall(m, api.NodeUncordon, api.NodeRef{Node: "n2"}).Placed), 0)
+}
+
 func TestMeshWideOutageMovesNothing(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)

@@ -54,9 +54,29 @@ AND NOT EXISTS (SELECT FROM mesh.assignments WHERE node = $1 AND module = $2)`, 
 	}
 }
 
-// uncordonNode allows new assignments again and restores the assignments that a drain removed. Modules that
-// were reassigned in the meantime are left unchanged.
+// pendingPlacer is implemented by the built-in scheduler.
+type pendingPlacer interface {
+	PlacePending(ctx context.Context, tx pgx.Tx, node string) (modules []string, _ error)
+}
+
+// uncordonNode allows new assignments again. The modules that a drain removed return first, and replicas that were waiting for a
+// node get the remaining capacity.
 func uncordonNode(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.NodeUncordonOut, error) {
+	out, err := restoreDrained(ctx, c, tx, node)
+	if err != nil {
+		return api.NodeUncordonOut{}, err
+	}
+	if placer, ok := c.Capacity.(pendingPlacer); ok {
+		if out.Placed, err = placer.PlacePending(ctx, tx, node); err != nil {
+			return api.NodeUncordonOut{}, err
+		}
+	}
+	return out, enqueuePlacement(ctx, c, tx)
+}
+
+// restoreDrained removes a node's cordon, and restores the assignments that a drain removed. Modules that were reassigned in the
+// meantime are left unchanged.
+func restoreDrained(ctx context.Context, c *extension.Context, tx pgx.Tx, node string) (api.NodeUncordonOut, error) {
 	out := api.NodeUncordonOut{Back: []string{}}
 	if err := errors.Join(LockAssignments(ctx, tx), RequireNode(ctx, tx, node)); err != nil {
 		return out, err
@@ -75,7 +95,7 @@ WHERE node = $1 AND NOT EXISTS (SELECT FROM mesh.assignments a WHERE a.node = d.
 		return out, &api.Error{Code: api.CodeConflict, Message: "node " + node + " is not cordoned", Remedy: "mesh node show " + node}
 	}
 	if len(drained) == 0 {
-		return out, enqueuePlacement(ctx, c, tx)
+		return out, nil
 	}
 	for _, a := range drained {
 		out.Back = append(out.Back, a.Module)

@@ -58,15 +58,11 @@ func uncordonCommand(a *cli.App) *cobra.Command {
 }
 
 func uncordonNode(ctx context.Context, a *cli.App, client *apiclient.Client, node string) error {
-	waiting, err := api.ReservationList.Do(ctx, client, api.ReservationListIn{State: api.ReservationPending})
-	if err != nil && !api.HasCode(err, api.CodeForbidden) {
-		return err
-	}
 	out, err := api.NodeUncordon.Do(ctx, client, api.NodeRef{Node: node})
 	if err != nil {
 		return err
 	}
-	if err := startWaitingReplicas(ctx, a, client, node, waiting.Reservations); err != nil {
+	if err := startReplicas(ctx, a, client, node, out.Placed); err != nil {
 		fmt.Fprintf(a.Stderr, "%s is uncordoned; mesh plan %[1]s shows what is not running there yet\n", node)
 		return err
 	}
