@@ -17,6 +17,16 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// SleepWhile waits for at most limit, and polls pending at each interval to end early.
+func SleepWhile(ctx context.Context, limit, interval time.Duration, pending func() bool) {
+	end := time.Now().Add(limit)
+	for Sleep(ctx, min(time.Until(end), interval)) && time.Now().Before(end) {
+		if !pending() {
+			return
+		}
+	}
+}
+
 // Exponential returns initialDelay * 2^n, capped at limit. A negative n counts as 0.
 func Exponential(initialDelay, limit time.Duration, n int) time.Duration {
 	n = max(n, 0)

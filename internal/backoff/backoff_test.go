@@ -32,3 +32,15 @@ func TestSleepEndsWithTheContext(t *testing.T) {
 		}
 	})
 }
+
+func TestSleepWhileEndsEarlyOrAtTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for pendingFor, want := range map[time.Duration]time.Duration{0: time.Second, 3 * time.Second: 3 * time.Second, time.Hour: time.Minute} {
+			start := time.Now()
+			SleepWhile(t.Context(), time.Minute, time.Second, func() bool { return time.Since(start) < pendingFor })
+			if got := time.Since(start); got != want {
+				t.Errorf("pending for %s: slept %s, want %s", pendingFor, got, want)
+			}
+		}
+	})
+}

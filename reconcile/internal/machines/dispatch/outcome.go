@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 
+	"github.com/mesh-control/mesh/internal/store"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 )
@@ -15,4 +16,10 @@ func (d *Dispatch) Status(ctx context.Context, q extension.Queryer, id, requeste
 		return api.Command{}, err
 	}
 	return out.Commands[0], nil
+}
+
+// AnyOpen reports whether one of the commands has not ended.
+func (d *Dispatch) AnyOpen(ctx context.Context, q extension.Queryer, ids []string) (bool, error) {
+	return store.Value[bool](ctx, q, "check for open commands",
+		`SELECT EXISTS (SELECT FROM mesh.commands WHERE id = ANY($1) AND ended_at IS NULL)`, ids)
 }

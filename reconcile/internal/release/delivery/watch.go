@@ -60,13 +60,11 @@ func (d *Delivery) watchPushes(ctx context.Context, c *extension.Context, in api
 
 // PauseUntilApplied returns after limit, or as soon as every node has applied its generation.
 func PauseUntilApplied(ctx context.Context, q inventory.Queryer, generations map[string]int64, limit time.Duration) {
-	for end := time.Now().Add(limit); backoff.Sleep(ctx, min(time.Until(end), watchCheckInterval)) && time.Now().Before(end); {
+	backoff.SleepWhile(ctx, limit, watchCheckInterval, func() bool {
 		pending, err := store.Value[bool](context.WithoutCancel(ctx), q, "check for unapplied pushes", `
 SELECT EXISTS (SELECT FROM jsonb_each($1) w (node, generation) JOIN mesh.reports USING (node) WHERE applied < generation::bigint)`, generations)
-		if err != nil || !pending { // the next read reports the error
-			return
-		}
-	}
+		return err == nil && pending // the next read reports the error
+	})
 }
 
 // readPushStatuses returns the status of the given generation of each node, and a summary that changes with them.

@@ -13,7 +13,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/capacity"
@@ -76,14 +75,20 @@ func (s *service) reconcile(ctx context.Context, run *extension.Run, key string)
 	if status.Done() || advanced.siblings != nil { // a push advances its releases
 		return extension.Done, nil
 	}
-	// A pass for each report or scan would starve the others.
-	pause := min(pauseFactor*time.Since(start), maxPause)
-	if sent := status.PushedGenerations(); len(sent) > plan.ManyNodes {
-		delivery.PauseUntilApplied(ctx, run.Store, sent, pause)
-	} else if len(advanced.scanner.awaited) > plan.ManyNodes {
-		backoff.Sleep(ctx, pause)
-	}
+	advanced.pause(ctx, status.PushedGenerations(), min(pauseFactor*time.Since(start), maxPause))
 	return extension.SyncAgain, nil
+}
+
+// pause delays the next pass of a large release until its scans have ended and its nodes have applied their generations, or for limit.
+// A pass for each report or scan would starve the others.
+func (p *pass) pause(ctx context.Context, generations map[string]int64, limit time.Duration) {
+	end := time.Now().Add(limit)
+	if len(p.scanner.awaited) > plan.ManyNodes {
+		p.scanner.pause(ctx, limit)
+	}
+	if len(generations) > plan.ManyNodes {
+		delivery.PauseUntilApplied(ctx, p.ext.Store, generations, time.Until(end))
+	}
 }
 
 // awaitsFirstReports reports whether a node of the release may look unreachable only because the controller was down.

@@ -5,10 +5,13 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/backoff"
 	"github.com/mesh-control/mesh/internal/protocol/written"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/command"
@@ -19,6 +22,8 @@ import (
 // scanTimeout is how long a release waits for a host to accept a scan. It then decides from the host's last report.
 // The host hands any newer data to the next container.
 const scanTimeout = 30 * time.Second
+
+const scanCheckInterval = 20 * time.Millisecond
 
 // scans are the commands that ask for the data which the release's containers have written outside their mounts.
 type scans struct {
@@ -32,6 +37,7 @@ type scans struct {
 // commandOutcomes is implemented by the built-in command queue.
 type commandOutcomes interface {
 	Status(ctx context.Context, q extension.Queryer, id, requester string) (api.Command, error)
+	AnyOpen(ctx context.Context, q extension.Queryer, ids []string) (bool, error)
 }
 
 // scanner sends the scans of one pass, with one command for each node, and reads each command's outcome once.
@@ -91,6 +97,15 @@ func (s *scanner) enqueue(ctx context.Context, tx pgx.Tx, node string, requests 
 		request.owner.Scans.Deadline = order.NotAfter
 	}
 	return nil
+}
+
+// pause returns after limit, or as soon as the awaited commands have ended.
+func (s *scanner) pause(ctx context.Context, limit time.Duration) {
+	ids := slices.Collect(maps.Values(s.awaited))
+	backoff.SleepWhile(ctx, limit, scanCheckInterval, func() bool {
+		isOpen, err := s.outcomes.AnyOpen(ctx, s.ext.Store, ids)
+		return err == nil && isOpen // the next pass reports the error
+	})
 }
 
 // scanOutcome is the state of a scan's command.
