@@ -135,6 +135,11 @@ func (s Set) Each(module string) iter.Seq[*schema.Resource] {
 	}
 }
 
+// AnyResource reports whether one of [Set.Each] matches.
+func (s Set) AnyResource(module string, match func(*schema.Resource) bool) bool {
+	return slices.ContainsFunc(s.module(module).resources, func(r *resource) bool { return match(&r.Resource) })
+}
+
 func (s Set) resource(id string) *resource {
 	owner := cmp.Or(s.Part(Key{Grant, id}), s.module(schema.ModuleOf(id)))
 	for _, r := range owner.resources {

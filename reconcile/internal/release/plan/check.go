@@ -191,7 +191,7 @@ func (p *planner) checkStep(s Step) []api.Blocked {
 		return block(NodeNotReady, s.Node+" is unreachable", "mesh node show "+s.Node)
 	case s.Joint, s.Whole: // another module frees what it needs in the same declaration
 		return nil
-	case s.Install && !claimsMore(last.Set, p.Targets[s.Node].State.ResourcesOf(s.Module)):
+	case s.Install && !claimsMore(last.Set, p.Targets[s.Node].State, s.Module):
 		return p.Targets[s.Node].blockedReasons(s.Module)
 	case s.Install:
 		next := s.Apply(last.Set, p.Targets[s.Node], p.Module)
@@ -210,7 +210,7 @@ func (p *planner) checkStep(s Step) []api.Blocked {
 
 // FindConflicts reports the paths and ports that a module needs and that only a pending change would free.
 func FindConflicts(last, state parts.Set, module string) []api.Blocked {
-	if !claimsMore(last, state.ResourcesOf(module)) {
+	if !claimsMore(last, state, module) {
 		return nil
 	}
 	conflicts := compose.Conflicts(state.Resources(), module)
@@ -220,9 +220,9 @@ func FindConflicts(last, state parts.Set, module string) []api.Blocked {
 	return conflicts
 }
 
-// claimsMore reports whether resources need a path or port that they do not have in last. Only then can they cause a conflict.
-func claimsMore(last parts.Set, resources []schema.Resource) bool {
-	return slices.ContainsFunc(resources, func(r schema.Resource) bool {
+// claimsMore reports whether a module needs a path or port that it does not have in last. Only then can it cause a conflict.
+func claimsMore(last, next parts.Set, module string) bool {
+	return next.AnyResource(module, func(r *schema.Resource) bool {
 		old, _ := last.Resource(r.ID)
 		hasPathOrPort := r.Path != "" || len(r.Ports) > 0
 		return hasPathOrPort && (old.Type != r.Type || old.Path != r.Path || !slices.Equal(old.Ports, r.Ports))

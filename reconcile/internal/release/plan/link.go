@@ -65,7 +65,7 @@ func holdersOf(module string, changed []string, last, next parts.Set, manifests 
 	claims := slices.DeleteFunc(slices.Clone(manifests[next.Manifest(module)].Claims), func(c schema.Claim) bool {
 		return slices.Contains(manifests[last.Manifest(module)].Claims, c)
 	})
-	conflicts := claimsMore(last, next.ResourcesOf(module)) && len(FindConflicts(last, last.WithModule(next, module), module)) > 0
+	conflicts := claimsMore(last, next, module) && len(FindConflicts(last, last.WithModule(next, module), module)) > 0
 	if len(claims) == 0 && !conflicts {
 		return nil
 	}

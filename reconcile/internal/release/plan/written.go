@@ -32,7 +32,7 @@ func UndecidedData(targets map[string]Target, known inventory.Paths, found []api
 
 // checkKeptBeforeJobs holds back a migration until the kept paths are in their volumes.
 func (p *planner) checkKeptBeforeJobs(node string) *api.Blocked {
-	for _, next := range p.Targets[node].State.ResourcesOf(p.Module) {
+	for next := range p.Targets[node].State.Each(p.Module) {
 		for _, kept := range schema.PathRulesOf(next.Labels).Keep {
 			old, runs := p.Nodes[node].Resource(next.ID)
 			migrates := runs && Migrates(p.Module, p.steps, p.Nodes[node].Set, p.Targets[node].State)

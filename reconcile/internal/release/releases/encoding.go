@@ -7,10 +7,12 @@ import (
 	jsonv1 "encoding/json"
 	"encoding/json/v2"
 	"fmt"
+	"runtime"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mesh-control/mesh/internal/work"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
@@ -62,6 +64,14 @@ var forOlderController = draftedProgress{
 type partList struct {
 	all       []*parts.Part
 	positions map[string]int // by digest; filled on first use
+}
+
+func (l *partList) digests() []string {
+	digests := make([]string, len(l.all))
+	for i, p := range l.all {
+		digests[i] = p.Digest()
+	}
+	return digests
 }
 
 func (l *partList) encode(s parts.Set) ([]byte, error) {
@@ -143,20 +153,33 @@ func (r *release) encode() ([]byte, error) {
 	return json.Marshal(&stored, jsonv1.DefaultOptionsV1(), json.WithMarshalers(json.MarshalFunc(encodeSet)))
 }
 
-// encodeAndStoreParts returns the column progress, and the column parts if it has changed. A finished release has neither.
-func (r *release) encodeAndStoreParts(ctx context.Context, tx pgx.Tx) (progress []byte, digests []string, err error) {
-	if r.Done() {
-		return nil, nil, nil
+// encodedRelease has the columns progress and parts. A finished release has neither, and digests is nil if it has not changed.
+type encodedRelease struct {
+	progress []byte
+	digests  []string
+}
+
+// encodeAll returns the columns of releases, and stores the parts that are new to them.
+func encodeAll(ctx context.Context, tx pgx.Tx, all []*release) ([]encodedRelease, error) {
+	encoded := make([]encodedRelease, len(all))
+	added := make([][]*parts.Part, len(all))
+	err := work.InParallel(runtime.GOMAXPROCS(0), len(all), func(i int) (err error) {
+		r := all[i]
+		if r.Done() {
+			return nil
+		}
+		stored := len(r.parts.all)
+		if encoded[i].progress, err = r.encode(); err != nil {
+			return fmt.Errorf("encode release %d: %w", r.ID, err)
+		}
+		added[i] = r.parts.all[stored:]
+		if len(added[i]) > 0 {
+			encoded[i].digests = r.parts.digests()
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
-	stored := len(r.parts.all)
-	if progress, err = r.encode(); err != nil {
-		return nil, nil, fmt.Errorf("encode release %d: %w", r.ID, err)
-	}
-	if len(r.parts.all) == stored {
-		return progress, nil, nil
-	}
-	for _, p := range r.parts.all {
-		digests = append(digests, p.Digest())
-	}
-	return progress, digests, delivery.StoreParts(ctx, tx, r.parts.all[stored:])
+	return encoded, delivery.StoreParts(ctx, tx, slices.Concat(added...))
 }

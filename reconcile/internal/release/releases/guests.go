@@ -9,9 +9,9 @@ import (
 
 // guests returns the VMs that the release deploys for a step's module on its node.
 func (r *release) guests(s step) (machines []schema.Resource) {
-	for _, resource := range r.Targets[s.Node].State.ResourcesOf(s.Module) {
-		if config, isVM := vm.ConfigOf(resource); isVM && !config.Sandbox {
-			machines = append(machines, resource)
+	for resource := range r.Targets[s.Node].State.Each(s.Module) {
+		if config, isVM := vm.ConfigOf(*resource); isVM && !config.Sandbox {
+			machines = append(machines, *resource)
 		}
 	}
 	return machines

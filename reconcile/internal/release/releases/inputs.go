@@ -13,7 +13,6 @@ import (
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
 	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/model/secrets"
-	"github.com/mesh-control/mesh/schema"
 )
 
 // describeInputs adds to a plan what the release changes, in the user's terms.
@@ -117,8 +116,8 @@ func (r *release) compareConfigs(ctx context.Context, q extension.Queryer, befor
 
 func (p *planned) compareDomains() []api.InputChange {
 	before, after := map[string]string{}, map[string]string{}
-	collect := func(hosts map[string]string, resources []schema.Resource) {
-		for _, resource := range resources {
+	collect := func(hosts map[string]string, set parts.Set) {
+		for resource := range set.Each(p.Module) {
 			for _, route := range resource.Routes {
 				hosts[route.Host] = ""
 			}
@@ -126,8 +125,8 @@ func (p *planned) compareDomains() []api.InputChange {
 	}
 	for _, s := range p.steps {
 		if s.Kind == api.StepReplica && p.Nodes[s.Node].Has(p.Module) {
-			collect(before, p.Nodes[s.Node].ResourcesOf(p.Module))
-			collect(after, p.Targets[s.Node].State.ResourcesOf(p.Module))
+			collect(before, p.Nodes[s.Node].Set)
+			collect(after, p.Targets[s.Node].State)
 		}
 	}
 	if p.StopsOrStarts { // a stopped module has no containers, and so no routes

@@ -111,13 +111,14 @@ func (p *pass) store(ctx context.Context, runners ...*runner) error {
 	if err := p.scanner.send(ctx, p.tx); err != nil {
 		return err
 	}
+	var changed []*release
 	for _, r := range runners {
-		if reflect.DeepEqual(r.stored, r.status()) { // every change of progress shows in a state or message
-			continue
+		if !reflect.DeepEqual(r.stored, r.status()) { // every change of progress shows in a state or message
+			changed = append(changed, r.release)
 		}
-		if err := p.save(ctx, p.tx, r.release); err != nil {
-			return err
-		}
+	}
+	if err := p.save(ctx, p.tx, changed...); err != nil {
+		return err
 	}
 	if len(p.unlocked) == 0 {
 		return nil

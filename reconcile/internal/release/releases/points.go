@@ -142,9 +142,8 @@ func (p *planned) describeDeploy(
 func (p *planned) mayHaveData(module, node string) bool {
 	t := p.Targets[node]
 	hasLogin := slices.ContainsFunc(t.Providers[module], func(used plan.Provider) bool { return used.Grants })
-	hasFiles := func(r schema.Resource) bool { return r.Type == schema.TypeDirectory || writesData(r) }
-	return hasLogin || slices.ContainsFunc(t.State.ResourcesOf(module), hasFiles) ||
-		len(plan.ReportedVolumes(p.Nodes[node].Report, module)) > 0
+	hasFiles := func(r *schema.Resource) bool { return r.Type == schema.TypeDirectory || writesData(*r) }
+	return hasLogin || t.State.AnyResource(module, hasFiles) || len(plan.ReportedVolumes(p.Nodes[node].Report, module)) > 0
 }
 
 func writesData(r schema.Resource) bool {

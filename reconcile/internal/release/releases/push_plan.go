@@ -43,8 +43,8 @@ func (s *service) planPush(ctx context.Context, c *extension.MethodContext, in a
 	}
 	describer := nodePlanner{
 		Chooser: chooser, q: c.Store, onlyBehind: in.Behind,
-		skipsJobs:   in.Modules && in.Behind,                  // a caller who may plan the whole mesh sees each job among its module's steps
-		connections: max(1, int(c.Store.Stat().MaxConns())/2), // so that a large plan does not stall the controller
+		skipsJobs:   in.Modules && in.Behind, // a caller who may plan the whole mesh sees each job among its module's steps
+		connections: planConnections(c.Store),
 	}
 	plans, reviewed, err := describer.planNodes(ctx, candidates)
 	if err != nil {
@@ -68,6 +68,9 @@ func (s *service) planPush(ctx context.Context, c *extension.MethodContext, in a
 	}
 	return out, err
 }
+
+// planConnections returns how many queries a plan may run at a time without stalling the controller.
+func planConnections(pool *store.Pool) int { return max(1, int(pool.Stat().MaxConns())/2) }
 
 // selectNodes returns the sorted nodes of a request.
 func selectNodes(ctx context.Context, q extension.Queryer, in api.PlanIn) ([]string, error) {

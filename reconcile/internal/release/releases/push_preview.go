@@ -7,6 +7,7 @@ import (
 
 	"github.com/mesh-control/mesh/internal/protocol/ownmodules"
 	"github.com/mesh-control/mesh/internal/protocol/written"
+	"github.com/mesh-control/mesh/internal/work"
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/compose"
 	"github.com/mesh-control/mesh/reconcile/extension"
@@ -32,12 +33,10 @@ func (s *service) previewReleases(
 	}
 	modules := slices.DeleteFunc(sortedKeys(drafted), func(module string) bool { return !scope.Module(module) })
 	slices.SortStableFunc(modules, func(a, b string) int { return len(drafted[a].Part.Providers) - len(drafted[b].Part.Providers) })
-	cache := reviewed.newCache()
 	mesh, err := readMesh(ctx, c.Store)
 	if err != nil {
 		return nil, err
 	}
-	var plans []api.ReleasePlan
 	for _, module := range modules {
 		r := drafted[module]
 		r.Push = previewedPush
@@ -48,20 +47,39 @@ func (s *service) previewReleases(
 			r.Warnings = append(r.Warnings, "it succeeds or fails together with "+strings.Join(r.Part.Partners, ", ")+
 				", because an address, host name, port, path or claim changes for both; requests to that can fail until the new version is healthy")
 		}
-		described, err := s.previewPart(ctx, c.Store, r, cache, mesh)
-		if refused := refusal(err); refused != "" {
-			blocked := api.Blocked{Module: module, Reason: plan.NodeNotReady, Message: refused}
-			described = api.ReleasePlan{Module: module, Kind: r.Kind, Blocked: []api.Blocked{blocked}}
-		} else if err != nil {
-			return nil, err
-		}
-		for _, warning := range describeStranded(scope, module, r.Consumers) {
-			described.Warnings = append(described.Warnings, api.PlanWarning{Module: module, Message: warning})
-		}
-		limitPlan(scope, &described)
-		plans = append(plans, described)
 	}
-	return plans, nil
+	if len(modules) == 0 {
+		return nil, nil
+	}
+	plans := make([]api.ReleasePlan, len(modules))
+	workers := min(planConnections(c.Store), len(modules))
+	return plans, work.InParallel(workers, workers, func(worker int) (err error) {
+		cache := reviewed.newCache()
+		for i := worker; i < len(modules); i += workers {
+			if plans[i], err = s.previewWithin(ctx, c.Store, scope, drafted[modules[i]], cache, mesh); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// previewWithin returns the plan of a push's release as a caller may see it. It shows a refusal as the reason to hold the module back.
+func (s *service) previewWithin(
+	ctx context.Context, q extension.Queryer, scope extension.Scope, r *release, cache *nodeCache, mesh *plan.Mesh,
+) (api.ReleasePlan, error) {
+	described, err := s.previewPart(ctx, q, r, cache, mesh)
+	if refused := refusal(err); refused != "" {
+		blocked := api.Blocked{Module: r.Module, Reason: plan.NodeNotReady, Message: refused}
+		described = api.ReleasePlan{Module: r.Module, Kind: r.Kind, Blocked: []api.Blocked{blocked}}
+	} else if err != nil {
+		return api.ReleasePlan{}, err
+	}
+	for _, warning := range describeStranded(scope, r.Module, r.Consumers) {
+		described.Warnings = append(described.Warnings, api.PlanWarning{Module: r.Module, Message: warning})
+	}
+	limitPlan(scope, &described)
+	return described, nil
 }
 
 func (s *service) previewPart(

@@ -117,12 +117,15 @@ func (r *release) timeout(s step) time.Duration {
 		return unconfirmedTimeout + r.guestShutdownTime(s)
 	}
 	timeout := stepTimeout
-	for _, resource := range r.Targets[s.Node].State.Resources() {
-		if schema.ModuleOf(resource.ID) == s.Module { // containers stop one after another
-			timeout += time.Duration(resource.StopTimeout) * time.Second
-		}
-		if resource.Health != nil {
-			timeout += time.Duration(resource.Health.Window) * time.Second
+	state := r.Targets[s.Node].State
+	for _, module := range state.Modules() {
+		for resource := range state.Each(module) {
+			if module == s.Module { // containers stop one after another
+				timeout += time.Duration(resource.StopTimeout) * time.Second
+			}
+			if resource.Health != nil {
+				timeout += time.Duration(resource.Health.Window) * time.Second
+			}
 		}
 	}
 	return timeout

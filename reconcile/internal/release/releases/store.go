@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -13,12 +15,15 @@ import (
 	"github.com/mesh-control/mesh/reconcile/api"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/internal/model/inventory"
+	"github.com/mesh-control/mesh/reconcile/internal/model/parts"
 	"github.com/mesh-control/mesh/reconcile/internal/release/delivery"
 )
 
 const (
 	maxUnfinished = 20  // releases of one module
 	keptReleases  = 100 // finished releases per module
+	// releasesPerQuery limits how many releases are encoded at a time.
+	releasesPerQuery = 50
 )
 
 // insert queues a release that belongs to no push.
@@ -51,14 +56,16 @@ func insertRows(ctx context.Context, tx pgx.Tx, all ...*release) error {
 		r.ID = lastID + 1 + int64(i)
 		r.Created = now
 		r.Revision = 1
-		progress, digests, err := r.encodeAndStoreParts(ctx, tx)
-		if err != nil {
-			return err
-		}
-		err = tx.QueryRow(ctx, `
+	}
+	encoded, err := encodeAll(ctx, tx, all)
+	if err != nil {
+		return err
+	}
+	for i, r := range all {
+		err := tx.QueryRow(ctx, `
 INSERT INTO mesh.releases (id, module, locks, status, versions, progress, parts, awaited, push)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0)) RETURNING coalesce((status->>'version')::bigint, 0)`,
-			r.ID, r.Module, r.locks, r.status(), r.versions, progress, digests, r.awaitedNodes(), r.Push).
+			r.ID, r.Module, r.locks, r.status(), r.versions, encoded[i].progress, encoded[i].digests, r.awaitedNodes(), r.Push).
 			Scan(&r.Version)
 		if err != nil {
 			return fmt.Errorf("store release %d: %w", r.ID, err)
@@ -99,17 +106,19 @@ FROM mesh.releases WHERE `+condition+` ORDER BY id`, arg)
 	if err != nil {
 		return nil, err
 	}
-	all := make([]*release, len(rows))
+	loaded := make([]map[string]*parts.Part, len(rows))
 	for i, row := range rows {
-		loaded, err := delivery.LoadParts(ctx, q, row.Parts)
-		if err != nil {
+		if loaded[i], err = delivery.LoadParts(ctx, q, row.Parts); err != nil {
 			return nil, err
 		}
-		if all[i], err = row.decode(loaded); err != nil {
-			return nil, fmt.Errorf("decode release %d: %w", row.Status.ID, err)
-		}
 	}
-	return all, nil
+	all := make([]*release, len(rows))
+	return all, work.InParallel(runtime.GOMAXPROCS(0), len(rows), func(i int) (err error) {
+		if all[i], err = rows[i].decode(loaded[i]); err != nil {
+			return fmt.Errorf("decode release %d: %w", rows[i].Status.ID, err)
+		}
+		return nil
+	})
 }
 
 func loadStatus(ctx context.Context, q extension.Queryer, id int64) (status api.Release, err error) {
@@ -152,22 +161,33 @@ func (r *release) awaitedNodes() []string {
 	return awaited
 }
 
-// save stores a changed release and wakes its watchers.
-func (s *service) save(ctx context.Context, tx pgx.Tx, r *release) error {
-	r.Revision++
-	progress, digests, err := r.encodeAndStoreParts(ctx, tx)
-	if err != nil {
-		return err
+// save stores changed releases and wakes their watchers.
+func (s *service) save(ctx context.Context, tx pgx.Tx, all ...*release) error {
+	for batch := range slices.Chunk(all, releasesPerQuery) {
+		encoded, err := encodeAll(ctx, tx, batch)
+		if err != nil {
+			return err
+		}
+		for i, r := range batch {
+			if err := s.updateRow(ctx, tx, r, encoded[i]); err != nil {
+				return err
+			}
+		}
 	}
+	return nil
+}
+
+func (s *service) updateRow(ctx context.Context, tx pgx.Tx, r *release, encoded encodedRelease) error {
+	r.Revision++
 	var changedVersions *versionChange
 	if !r.planned {
 		changedVersions = &r.versions
 	}
-	err = work.QueueExec(ctx, tx, "store release "+r.key(), `
+	err := work.QueueExec(ctx, tx, "store release "+r.key(), `
 UPDATE mesh.releases SET status = $2, versions = coalesce($3, versions), awaited = $4,
   progress = $5, finished_at = CASE WHEN $6 THEN mesh.mesh_now() END,
   parts = CASE WHEN NOT $6 THEN coalesce($7, parts) END, states = NULL
-WHERE id = $1`, r.ID, r.status(), changedVersions, r.awaitedNodes(), progress, r.Done(), digests)
+WHERE id = $1`, r.ID, r.status(), changedVersions, r.awaitedNodes(), encoded.progress, r.Done(), encoded.digests)
 	if err != nil {
 		return err
 	}

@@ -69,8 +69,8 @@ func (p *planned) replacedContainers(node string) map[string][]string {
 	module := p.Module
 	replaced := map[string][]string{}
 	migrates := sync.OnceValue(func() bool { return plan.Migrates(module, p.planSteps, last, next) })
-	for _, old := range last.ResourcesOf(module) {
-		envChanges := slices.ContainsFunc(next.ResourcesOf(module), func(file schema.Resource) bool {
+	for old := range last.Each(module) {
+		envChanges := next.AnyResource(module, func(file *schema.Resource) bool {
 			return slices.Contains(old.EnvFiles, file.Path) && !parts.SameResource(last, next, file.ID)
 		})
 		if old.Type != schema.TypeContainer || (!envChanges && parts.SameResource(last, next, old.ID)) {
