@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 }
 
 var (
-	fleetSize  = flag.Int("nodes", 1000, "number of nodes in the comparison without scans, or in the profile")
+	fleetSize  = flag.Int("nodes", 1000, "number of nodes in the large comparison, or in the profile")
 	profileDir = flag.String("profile", "", "run only this checkout, and write its profiles and slowest SQL statements to this directory")
 )
 
@@ -49,7 +49,7 @@ func BenchmarkFleet(b *testing.B) {
 	}
 	// Hosts are only ever added, so the small meshes come first.
 	b.Run("idle", c.compareIdle)
-	b.Run("scans", c.compareScans)
+	b.Run("small", c.compareSmall)
 	b.Run("large", c.compareLarge)
 }
 
@@ -58,8 +58,7 @@ type comparison struct {
 	hosts            *hosts
 }
 
-func (c comparison) compareScans(b *testing.B) {
-	c.hosts.scans.Store(true)
+func (c comparison) compareSmall(b *testing.B) {
 	measure := func(p program) (all usage, unchecked int) {
 		f := startFleet(b, p, c.hosts, smallSize)
 		defer f.stop()
@@ -75,9 +74,7 @@ func (c comparison) compareScans(b *testing.B) {
 	reportCounts(b, "", before, after)
 }
 
-// compareLarge leaves out the scans for written files, which compareScans measures.
 func (c comparison) compareLarge(b *testing.B) {
-	c.hosts.scans.Store(false)
 	small := c.measureSmall(b)
 	measure := func(p program) (one, all usage, peakMiB float64) {
 		f := startFleet(b, p, c.hosts, *fleetSize)
@@ -85,7 +82,7 @@ func (c comparison) compareLarge(b *testing.B) {
 		one = pushOneModule(f)
 		all = f.pushBuilds(f.modules)
 		peakMiB = f.peakMiB()
-		b.Logf("%s, all modules: %v; a peak of %.0f MiB", p.name, all, peakMiB)
+		b.Logf("%s, all modules: %v; a peak of %.0f MiB; %d releases not fully checked", p.name, all, peakMiB, f.uncheckedReleases())
 		return one, all, peakMiB
 	}
 	oneBefore, allBefore, peakBefore := measure(c.release)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -29,7 +28,6 @@ type hosts struct {
 	conn    *bus.Conn // the administrator's
 	all     []*host
 	running sync.WaitGroup
-	scans   atomic.Bool // the baseline scans for written files; this checkout always does
 }
 
 func newHosts(b *testing.B) *hosts {
@@ -62,7 +60,7 @@ func (h *hosts) dial(user, password string) *bus.Conn {
 func (h *hosts) grow(size int) {
 	first := len(h.all)
 	for i := first; i < size; i++ {
-		h.all = append(h.all, &host{name: fmt.Sprintf("n%d", i), scans: &h.scans})
+		h.all = append(h.all, &host{name: fmt.Sprintf("n%d", i)})
 	}
 	h.each(h.all[first:], func(ctx context.Context, host *host) error {
 		account := bus.NodeAccount(host.name, rand.Text())
@@ -92,9 +90,8 @@ func (h *hosts) each(selected []*host, do func(context.Context, *host) error) {
 // host reports each declaration as applied at once. It neither validates nor verifies it: a real host does that on
 // its own processor.
 type host struct {
-	name  string
-	conn  *bus.Conn
-	scans *atomic.Bool
+	name string
+	conn *bus.Conn
 
 	mu       sync.Mutex
 	sequence int64
@@ -133,10 +130,8 @@ func (h *host) send(ctx context.Context, report schema.Report) error {
 	defer h.mu.Unlock()
 	h.sequence++
 	report.Schema, report.Node, report.Epoch, report.Sequence = 1, h.name, 1, h.sequence
-	report.Capabilities = []string{schema.CapabilityContainers, "applications", "releases"} // only the baseline reads the strings
-	if h.scans.Load() {
-		report.Capabilities = append(report.Capabilities, "written-files", "node-scans")
-	}
+	// Only the baseline reads the strings. Without the last two, it would skip the scans for written files.
+	report.Capabilities = []string{schema.CapabilityContainers, "applications", "releases", "written-files", "node-scans"}
 	report.Agent = schema.Agent{Version: "test", Schema: 1, Clock: time.Now().UTC(), Platform: "linux/amd64"}
 	body, err := schema.Encode(report.WithProtocol(schema.Protocol))
 	if err != nil {

@@ -2,6 +2,7 @@ package fleet_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/mesh-control/mesh/internal/test/testenv"
 	"github.com/mesh-control/mesh/internal/work"
 	"github.com/mesh-control/mesh/reconcile/api"
+	"github.com/mesh-control/mesh/reconcile/apiclient"
 	"github.com/mesh-control/mesh/reconcile/extension"
 	"github.com/mesh-control/mesh/reconcile/reconciletest"
 	"github.com/mesh-control/mesh/schema"
@@ -208,7 +210,11 @@ func (f *fleet) push(behind, changesPerNode int) time.Duration {
 	}
 	var watched api.DeliveryWatchOut
 	for !watched.Done && time.Since(start) < stepTimeout {
-		watched = call(f.controller, api.DeliveryWatch, api.DeliveryWatchIn{Generations: generations})
+		var err error
+		watched, err = api.DeliveryWatch.Do(f.b.Context(), f.client, api.DeliveryWatchIn{Generations: generations})
+		if !errors.Is(err, apiclient.ErrUnreachable) { // the CLI repeats a watch that has timed out
+			must(f.b, err)
+		}
 	}
 	took := time.Since(start)
 	if applied := slices.DeleteFunc(watched.Nodes, func(n api.NodePush) bool { return n.State != api.NodeApplied }); len(applied) != behind {

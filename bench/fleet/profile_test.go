@@ -19,12 +19,10 @@ import (
 
 const profiledChild = "controller"
 
-// profile pushes one module and then all, with scans for written files. It has no targets.
+// profile pushes one module and then all. It has no targets.
 func profile(b *testing.B) {
 	must(b, os.MkdirAll(*profileDir, 0o755))
-	hosts := newHosts(b)
-	hosts.scans.Store(true)
-	f := startFleet(b, program{name: "this checkout"}, hosts, *fleetSize)
+	f := startFleet(b, program{name: "this checkout"}, newHosts(b), *fleetSize)
 	defer f.stop()
 	pushOneModule(f)
 	all := f.pushBuilds(f.modules)
