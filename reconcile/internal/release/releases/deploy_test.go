@@ -128,8 +128,9 @@ func TestDeploysOfOneModuleAreSerialised(t *testing.T) {
 	l := newDeployedLab(t)
 	l.build("shop", "2")
 	first := l.deploy("shop")
+	repeated := l.deploy("shop") // next in line, version 3 could end the first release while that waits for a replica
 	l.build("shop", "3")
-	for _, id := range []int64{first, l.deploy("shop"), l.deploy("shop")} {
+	for _, id := range []int64{first, repeated, l.deploy("shop")} {
 		l.finish(id, api.ReleaseSucceeded)
 	}
 	l.wantLog("migrate, n1 shop=2, n2 shop=2, n3 shop=2, migrate, n1 shop=3, n2 shop=3, n3 shop=3")
