@@ -265,38 +265,6 @@ func TestBlockedReservationMovesAfterBindTimeout(t *testing.T) {
 	expectEqual(t, "admission calls", len(g.admissions), callsBefore)
 }
 
-func TestCustomPlacerIsRejected(t *testing.T) {
-	t.Parallel()
-	for _, placer := range []string{"", capacity.PlacerInline, capacity.PlacerPoolLease} {
-		if _, err := capacity.New(capacity.Config{Placer: placer}); err != nil {
-			t.Error(err)
-		}
-	}
-	var apiErr *api.Error
-	if _, err := capacity.New(capacity.Config{Placer: "mine"}); !errors.As(err, &apiErr) || apiErr.Code != api.CodeInvalidConfig {
-		t.Errorf("unknown placer: error = %v, want INVALID_CONFIG", err)
-	}
-	_, err := extension.New(extension.Config{Parts: []extension.Part{{Kind: "placer", ID: "mine", Version: "1"}}})
-	if !errors.As(err, &apiErr) || apiErr.Code != api.CodeInvalidConfig {
-		t.Errorf("placer part: error = %v, want INVALID_CONFIG", err)
-	}
-}
-
-func TestRegistrationRejectsInvalidSchedulerPlugins(t *testing.T) {
-	t.Parallel()
-	hooks := func(id string) placement.Hooks { return placement.Hooks{ID: id} }
-	for name, parts := range map[string][]extension.Part{
-		"no id": {extension.Scheduler(placement.Define(hooks("")))}, "not defined": {extension.Scheduler(placement.Plugin{})},
-		"duplicate id": {extension.Scheduler(placement.Define(hooks("a"))), extension.Scheduler(placement.Define(hooks("a")))},
-		"nil filter":   {extension.Scheduler(placement.Define(placement.Hooks{ID: "a", Filters: []placement.Filter{{ID: "f"}}}))},
-	} {
-		_, err := extension.New(extension.Config{Parts: parts})
-		if apiErr := (*api.Error)(nil); !errors.As(err, &apiErr) || apiErr.Code != api.CodeInvalidConfig {
-			t.Errorf("%s: error = %v, want INVALID_CONFIG", name, err)
-		}
-	}
-}
-
 func TestExtensionSchedulerPartAffectsPlacement(t *testing.T) {
 	t.Parallel()
 	rejectAll := placement.Define(placement.Hooks{

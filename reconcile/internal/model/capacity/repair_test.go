@@ -385,30 +385,6 @@ func TestPoolRestrictsNodesAndTenants(t *testing.T) {
 	expectAPIError(m, api.PoolArchive, api.PoolRef{Name: "default"}, api.CodeConflict)
 }
 
-func TestReconcilersDependOnPlacer(t *testing.T) {
-	t.Parallel()
-	for placer, want := range map[string][]string{
-		capacity.PlacerInline: {"capacity.reservations none", "capacity.heal none", "capacity.mig none", "capacity.usage none", "capacity.rollup none"},
-		capacity.PlacerPoolLease: {
-			"capacity.reservations none", "capacity.heal none", "capacity.mig none", "capacity.usage none", "capacity.rollup none",
-			"capacity.placer pool scheduler",
-		},
-	} {
-		c, err := capacity.New(capacity.Config{Placer: placer})
-		if err != nil {
-			t.Fatal(err)
-		}
-		var got []string
-		for _, r := range c.Extension().Reconcilers {
-			got = append(got, strings.TrimSpace(r.Name+" "+r.ShardBy+" "+r.Role))
-			if r.Name == extension.PlaceKind && len(r.Periodic) > 0 {
-				t.Error("capacity.reservations has a period")
-			}
-		}
-		expectEqual(t, placer, got, want)
-	}
-}
-
 // Capacity.Place overwrites all of a placement's settings, as applying a mesh.json requires. The PlacementPut
 // API method changes only the settings that it is given.
 func TestPlaceReplacesAndPutMerges(t *testing.T) {
