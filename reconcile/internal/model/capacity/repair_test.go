@@ -82,8 +82,6 @@ func TestReplicasMoveOffUnreachableAndDrainedNodes(t *testing.T) {
 	expectEqual(t, "stateful replicas after the node is removed", len(m.assignedNodes("store")), 1)
 }
 
-// If all nodes go silent, the likely cause is an outage of the broker or the database, so no module should be
-// moved.
 func TestUncordonPlacesTheReplicasThatWereWaiting(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)
@@ -99,6 +97,8 @@ func TestUncordonPlacesTheReplicasThatWereWaiting(t *testing.T) {
 	expectEqual(t, "placed modules while none waits", len(mustCall(m, api.NodeUncordon, api.NodeRef{Node: "n2"}).Placed), 0)
 }
 
+// If all nodes go silent, the likely cause is an outage of the broker or the database, so no module should be
+// moved.
 func TestMeshWideOutageMovesNothing(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t, nil)

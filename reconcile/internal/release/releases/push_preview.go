@@ -32,6 +32,9 @@ func (s *service) previewReleases(
 		return nil, err
 	}
 	modules := slices.DeleteFunc(sortedKeys(drafted), func(module string) bool { return !scope.Module(module) })
+	if len(modules) == 0 {
+		return nil, nil
+	}
 	slices.SortStableFunc(modules, func(a, b string) int { return len(drafted[a].Part.Providers) - len(drafted[b].Part.Providers) })
 	mesh, err := readMesh(ctx, c.Store)
 	if err != nil {
@@ -47,9 +50,6 @@ func (s *service) previewReleases(
 			r.Warnings = append(r.Warnings, "it succeeds or fails together with "+strings.Join(r.Part.Partners, ", ")+
 				", because an address, host name, port, path or claim changes for both; requests to that can fail until the new version is healthy")
 		}
-	}
-	if len(modules) == 0 {
-		return nil, nil
 	}
 	plans := make([]api.ReleasePlan, len(modules))
 	workers := min(planConnections(c.Store), len(modules))

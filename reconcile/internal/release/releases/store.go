@@ -22,8 +22,7 @@ import (
 const (
 	maxUnfinished = 20  // releases of one module
 	keptReleases  = 100 // finished releases per module
-	// releasesPerQuery limits how many releases are encoded at a time.
-	releasesPerQuery = 50
+	encodedAtOnce = 50  // releases; it limits the memory of a large push
 )
 
 // insert queues a release that belongs to no push.
@@ -57,21 +56,17 @@ func insertRows(ctx context.Context, tx pgx.Tx, all ...*release) error {
 		r.Created = now
 		r.Revision = 1
 	}
-	encoded, err := encodeAll(ctx, tx, all)
-	if err != nil {
-		return err
-	}
-	for i, r := range all {
+	return storeEach(ctx, tx, all, func(r *release, encoded encodedRelease) error {
 		err := tx.QueryRow(ctx, `
 INSERT INTO mesh.releases (id, module, locks, status, versions, progress, parts, awaited, push)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, nullif($9::bigint, 0)) RETURNING coalesce((status->>'version')::bigint, 0)`,
-			r.ID, r.Module, r.locks, r.status(), r.versions, encoded[i].progress, encoded[i].digests, r.awaitedNodes(), r.Push).
+			r.ID, r.Module, r.locks, r.status(), r.versions, encoded.progress, encoded.digests, r.awaitedNodes(), r.Push).
 			Scan(&r.Version)
 		if err != nil {
 			return fmt.Errorf("store release %d: %w", r.ID, err)
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // releasesAhead returns the unfinished releases that r must wait for, oldest first and without their steps.
@@ -163,13 +158,18 @@ func (r *release) awaitedNodes() []string {
 
 // save stores changed releases and wakes their watchers.
 func (s *service) save(ctx context.Context, tx pgx.Tx, all ...*release) error {
-	for batch := range slices.Chunk(all, releasesPerQuery) {
+	return storeEach(ctx, tx, all, func(r *release, encoded encodedRelease) error { return s.updateRow(ctx, tx, r, encoded) })
+}
+
+// storeEach encodes the releases, and calls write for each in order.
+func storeEach(ctx context.Context, tx pgx.Tx, all []*release, write func(*release, encodedRelease) error) error {
+	for batch := range slices.Chunk(all, encodedAtOnce) {
 		encoded, err := encodeAll(ctx, tx, batch)
 		if err != nil {
 			return err
 		}
 		for i, r := range batch {
-			if err := s.updateRow(ctx, tx, r, encoded[i]); err != nil {
+			if err := write(r, encoded[i]); err != nil {
 				return err
 			}
 		}
