@@ -19,8 +19,9 @@ const (
 	// previousCLI is the one that the lab has installed.
 	previousCLI = "/usr/local/bin/mesh"
 	// brokenSource is a copy of the checkout, in which one program fails.
-	brokenSource  = "/srv/broken"
-	brokenUpgrade = "bin/mesh-genesis upgrade --dir $DIR --apply --source " + brokenSource
+	brokenSource    = "/srv/broken"
+	checkoutUpgrade = "bin/mesh-genesis upgrade --dir $DIR --apply"
+	brokenUpgrade   = checkoutUpgrade + " --source " + brokenSource
 )
 
 func TestPreviousReleaseUpgradesDespiteFailuresAndRestores(t *testing.T) {
@@ -82,6 +83,21 @@ func (f *fleet) upgrade() {
 	f.t.Log(f.run(f.m1, "exec 2>&1\n"+command))
 }
 
+// interruptUpgrade runs an upgrade, and calls action when that starts to deploy the module. /run/upgrade.pid has its process ID.
+func (f *fleet) interruptUpgrade(command, module string, action func()) error {
+	cmd := f.m1.Command(f.t.Context(), "sh", "-c", f.prelude+"echo $$ >/run/upgrade.pid; exec "+command+" 2>&1")
+	out, err := cmd.StdoutPipe()
+	must(f.t, err)
+	must(f.t, cmd.Start())
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		f.t.Log(lines.Text())
+		if strings.HasPrefix(lines.Text(), "$ mesh deploy "+module+" ") {
+			action()
+		}
+	}
+	return cmd.Wait()
+}
+
 // breakSource copies the checkout, and inserts a statement after a line of one file.
 func (f *fleet) breakSource(file, line, statement string) {
 	const script = `rm -rf "$1"; mkdir "$1"; tar --exclude ./bin --exclude ./.cache --exclude ./.git --exclude ./dist -c . | tar -xC "$1"`
@@ -105,17 +121,10 @@ func (f *fleet) upgradeToFailingController(old meshStatus) {
 // killUpgradeAfterTheController leaves the previous builder beside the new controller. The source has a host that fails to run.
 func (f *fleet) killUpgradeAfterTheController(old meshStatus) {
 	f.breakSource("cmd/mesh-host/main.go", "func main() {", `if len(os.Args) > 1 && os.Args[1] == "run" { os.Exit(1) }`)
-	cmd := f.m1.Command(f.t.Context(), "sh", "-c", f.prelude+"echo $$ >/run/upgrade.pid; exec "+brokenUpgrade+" 2>&1")
-	out, err := cmd.StdoutPipe()
-	must(f.t, err)
-	must(f.t, cmd.Start())
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		f.t.Log(lines.Text())
-		if strings.HasPrefix(lines.Text(), "$ mesh deploy controller") {
-			f.run(f.m1, `kill -9 "$(cat /run/upgrade.pid)"`) // that command continues
-		}
-	}
-	if cmd.Wait() == nil {
+	err := f.interruptUpgrade(brokenUpgrade, "controller", func() {
+		f.run(f.m1, `kill -9 "$(cat /run/upgrade.pid)"`) // the deploy continues
+	})
+	if err == nil {
 		f.t.Fatal("the upgrade was not killed")
 	}
 	f.await("the controller is replaced", func(now meshStatus) bool { return now.Version != old.Version })

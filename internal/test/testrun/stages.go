@@ -64,7 +64,7 @@ var stages = []stage{
 	{name: "air-gapped", minutes: 20, tests: selection{packages: in("./e2e/bare")}},
 	{name: "install", minutes: 19, tests: selection{packages: in("./genesis"), run: testenv.LongTests}},
 	{name: "upgrade", minutes: 130, tests: selection{packages: in("./e2e"), run: testenv.LongTests, flags: []string{"-timeout=3h"}}},
-	{name: "previous", minutes: 15, tests: compatTests("^TestPreviousRelease")},
+	{name: "previous", minutes: 25, tests: compatTests("^TestPreviousRelease")},
 	{name: "podman", minutes: 4, tests: selection{
 		packages: isIntegration, run: testenv.EachEngineTests, skip: testenv.LongTests + "|" + testenv.EngineSubtests("docker"),
 	}},
