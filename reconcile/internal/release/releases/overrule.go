@@ -2,7 +2,6 @@ package releases
 
 import (
 	"context"
-	"maps"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -47,14 +46,11 @@ func versionsBeingReplaced(ctx context.Context, q extension.Queryer, module stri
 	if first.State == api.ReleaseQueued {
 		return deployedVersions(ctx, q, module)
 	}
-	// An earlier wave may have given some nodes the new version. Without an entry, they get that of the others.
-	before := maps.Clone(first.versions.Before)
-	for node, old := range first.versions.Before {
-		if next := first.versions.After[node].Manifest; next != old.Manifest {
-			maps.DeleteFunc(before, func(_ string, v parts.Version) bool { return v.Manifest == next })
-		}
+	earlier, err := pastChanges(ctx, q, module)
+	if err != nil {
+		return nil, err
 	}
-	return before, nil
+	return first.versions.undo(earlier), nil
 }
 
 // overrule marks the releases that a new one overrules; see [runner.stopIfOverruled].

@@ -151,7 +151,7 @@ func previousVersions(ctx context.Context, q extension.Queryer, module string, k
 			Remedy:  fmt.Sprintf("choose a release from mesh history %s, then run mesh rollback %[1]s --to VERSION", module),
 		}
 	}
-	return beforeWaves(changes[i:]), nil
+	return changes[i].undo(changes[i+1:]), nil
 }
 
 // versionsBeforePush undoes the module's last change by a push. Replicas that it did not reach keep their version.

@@ -37,3 +37,24 @@ func TestRollbackTargetDoesNotDependOnANeighbour(t *testing.T) {
 		})
 	}
 }
+
+func TestRollbackUndoesABuildThatADeployHasCompleted(t *testing.T) {
+	l := newPushLab(t)
+	l.build("blog", "2")
+	l.finish(l.push("n1").Release, api.ReleaseSucceeded)
+	l.finish(l.deploy("blog"), api.ReleaseSucceeded)
+	l.wantVersions("blog", "n1=2 n2=2 n3=2")
+	l.finish(l.start(api.ReleaseIn{Module: "blog", Kind: api.ReleaseRollback}), api.ReleaseSucceeded)
+	l.wantVersions("blog", "n1=1 n2=1 n3=1")
+}
+
+func TestRollbackUndoesWavesThatStartedFromDifferentBuilds(t *testing.T) {
+	l := newPushLab(t)
+	l.build("blog", "2")
+	l.finish(l.push("n1").Release, api.ReleaseSucceeded)
+	l.build("blog", "3")
+	l.finish(l.pushWith(api.PushIn{Wave: "1"}, "n1", "n2", "n3")[0].Release, api.ReleaseSucceeded)
+	l.wantVersions("blog", "n1=3 n2=3 n3=3")
+	l.finish(l.start(api.ReleaseIn{Module: "blog", Kind: api.ReleaseRollback}), api.ReleaseSucceeded)
+	l.wantVersions("blog", "n1=2 n2=1 n3=1")
+}

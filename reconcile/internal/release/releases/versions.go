@@ -58,46 +58,15 @@ SELECT coalesce(jsonb_agg(version ORDER BY at DESC, number DESC), '[]') FROM (
 // pastChange is the effect of a successful release.
 type pastChange struct {
 	versionChange
-	Kind   string `json:"kind"`
-	Pushed bool   `json:"pushed"` // a push started it
+	Kind string `json:"kind"`
 }
 
 // pastChanges returns the changes made by the module's successful releases, newest first.
 func pastChanges(ctx context.Context, q extension.Queryer, module string) (all []pastChange, err error) {
 	return store.Value[[]pastChange](ctx, q, "read the releases of module "+module, `
-SELECT coalesce(jsonb_agg(versions || jsonb_build_object('kind', status->'kind', 'pushed', push IS NOT NULL) ORDER BY id DESC), '[]')
+SELECT coalesce(jsonb_agg(versions || jsonb_build_object('kind', status->'kind') ORDER BY id DESC), '[]')
 FROM mesh.releases WHERE module = $1 AND status->>'state' IN ('succeeded', 'pushed')`,
 		module)
-}
-
-// beforeWaves returns the versions before the first of changes. If pushes have brought one version to a few nodes at a time, it returns
-// those before the earliest.
-func beforeWaves(changes []pastChange) parts.Versions {
-	before, after := changes[0].Before, changes[0].After
-	for _, earlier := range changes[1:] {
-		if !changes[0].Pushed || !earlier.Pushed {
-			break
-		}
-		for node, version := range earlier.After {
-			changed := earlier.Before[node].Key() != version.Key()
-			if changed && (after[node].Key() != version.Key() || !changes[0].makes(earlier.Before[node], version)) {
-				return before
-			}
-		}
-		before = earlier.Before
-	}
-	return before
-}
-
-// makes reports whether c has made the same change to another replica: between the same manifests, or else to the same settings.
-func (c versionChange) makes(from, to parts.Version) bool {
-	for node, after := range c.After {
-		sameManifests := c.Before[node].Manifest == from.Manifest && after.Manifest == to.Manifest
-		if sameManifests && c.Before[node].Key() != after.Key() && (from.Manifest != to.Manifest || after.Key() == to.Key()) {
-			return true
-		}
-	}
-	return false
 }
 
 // lastVersions returns the versions that a module had before it lost its last replica, or none.
